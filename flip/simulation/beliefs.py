@@ -16,6 +16,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 
+from flip.addresses.networks import link_watch
 from flip.base.alarms import AlarmCode
 from flip.base.points import Point
 from flip.cloud.system import SUBJECT
@@ -341,6 +342,30 @@ class Beliefs:
     def can_grant(self) -> bool:
         """False while the node, as a lease voter, is in hold-down or refuses all requests."""
         return not (self._parts.hold_down.alarm or self._parts.lease_server.voter.barred())
+
+    # Its networks.
+
+    def links_excluded_as(self, cause: ExclusionCause) -> set[tuple[str, str]]:
+        """Return each system and interface for which the link watch has imposed a cause."""
+        return {
+            (exclusion.system, exclusion.subject.removeprefix(link_watch.SUBJECT))
+            for exclusion in self._parts.reconciler.eligibility.exclusions
+            if exclusion.cause is cause and exclusion.subject.startswith(link_watch.SUBJECT)
+        }
+
+    def state_without_link_watch(self, system: str) -> EligibilityState | None:
+        """Return the state that the other exclusions impose; None if the link watch has none."""
+        exclusions = self._parts.reconciler.eligibility.exclusions
+        present = [exclusion for exclusion in exclusions if exclusion.system == system]
+        others = [other for other in present if not other.subject.startswith(link_watch.SUBJECT)]
+        if others == present:
+            return None
+        return max((other.cause.state for other in others), default=EligibilityState.FIT)
+
+    @property
+    def is_stranded(self) -> bool:
+        """True while the node excludes itself, because it alone has lost the cluster's network."""
+        return bool(self._parts.reconciler.eligibility.excluded_by(ExclusionCause.STRANDED))
 
     # Its cloud.
 

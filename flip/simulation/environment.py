@@ -13,12 +13,14 @@ from flip.cluster.membership.member import Change, State
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.cluster.wire.seal import Cipher
 from flip.config import Config
+from flip.errors import BadFault
 from flip.node.node import Node
 from flip.process.programs.call import HookCall
 from flip.simulation.clock import Agenda
 from flip.simulation.cloud import SimulatedCloud
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.inbox import Inbox
+from flip.simulation.lans import Lans
 from flip.simulation.network import Network
 from flip.simulation.primaries import Primaries
 from flip.simulation.reactor import VirtualReactor
@@ -92,6 +94,16 @@ class Environment[M]:
     def now(self) -> float:
         """Seconds since the simulation started."""
         return self.agenda.now
+
+    @property
+    def lans(self) -> Lans:
+        """The ports of machines with several networks.
+
+        :raises BadFault: the machines have one network.
+        """
+        if self.network.lans is None:
+            raise BadFault('a fault needs two networks, but the schedule has no "lans"')
+        return self.network.lans
 
     def note(self, text: str) -> None:
         """Append a timestamped line to the history shown in violation reports."""

@@ -6,7 +6,7 @@ keeps its carrier, but passes no frame. A partition (`Network.cut`) applies to a
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 CLUSTER = "hb0"  # the interface of gossip, TCP and the witnesses that are on no other LAN
 
@@ -16,16 +16,25 @@ Port = tuple[str, str]  # a host and one of its interfaces
 class Lans:
     """The ports of all hosts; an outside host that has none is on the cluster's LAN.
 
+    :param clients: whether each of the clients' LANs has a gateway, by interface. In that order,
+        they get the subnets 192.168.0.0/24, 192.168.1.0/24 and so on.
     :ivar ips: the own IPv4 address of each port.
     :ivar gateways: the IPs of each LAN's gateway, by interface; the first names that host.
+    :ivar watched: by host, the LANs that its configuration has it test, and use as a second path.
     :ivar dead: the dead ports.
     :ivar without_carrier: the ports whose link is down.
     :ivar firewalled: the hosts that accept no UDP from the clients' LANs.
     """
 
-    def __init__(self) -> None:
-        self.ips: dict[Port, str] = {}
-        self.gateways: dict[str, tuple[str, ...]] = {}
+    def __init__(self, clients: Mapping[str, bool]) -> None:
+        self.subnets = {name: f"192.168.{number}" for number, name in enumerate(clients)}
+        self.gateways: dict[str, tuple[str, ...]] = {
+            name: (f"{subnet}.254", "fe80::254")
+            for name, subnet in self.subnets.items()
+            if clients[name]
+        }
+        self.ips = {(ips[0], name): ips[0] for name, ips in self.gateways.items()}
+        self.watched: dict[str, list[str]] = {}
         self.dead: set[Port] = set()
         self.without_carrier: set[Port] = set()
         self.firewalled: set[str] = set()
@@ -57,5 +66,7 @@ class Lans:
             yield from (name for name in names if self.joins(name, source, target))
 
     def connects(self, source: str, target: str) -> bool:
-        """Return whether gossip can pass on any path."""
-        return self.routes(source, target) or any(self.detours(source, target))
+        """Return whether gossip can pass on any path that the source's node may choose."""
+        watched = self.watched.get(source, ())
+        usable = (name for name in self.detours(source, target) if name in watched)
+        return self.routes(source, target) or any(usable)

@@ -28,6 +28,7 @@ from flip.simulation.clock import Clock
 from flip.simulation.disk import MemoryDisk
 from flip.simulation.environment import Environment
 from flip.simulation.hook_runs import HookRuns
+from flip.simulation.lans import CLUSTER
 from flip.simulation.placement import Placement, interfaces
 from flip.simulation.processes import DAEMON, ProcessTable
 from flip.simulation.reactor import VirtualReactor
@@ -96,6 +97,8 @@ class Machine:
             number=len(world.machines),
         )
         self.interfaces: set[str] = set()  # all ever created, including unplugged ones
+        if world.network.lans is not None:
+            self.stack.plug_in(CLUSTER)
         self._create_interfaces(config)
         self.placement = Placement(config, self.stack)
         self.resources: ActiveResources[Machine] = ActiveResources(

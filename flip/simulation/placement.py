@@ -20,6 +20,7 @@ from flip.config import Config
 from flip.config.build import seen_by
 from flip.config.values import System
 from flip.kernel.interface import Address
+from flip.simulation.lans import CLUSTER
 from flip.simulation.stack import Stack
 
 DETECTED = "eth0"  # where every machine finds the VIPs whose config names no interface
@@ -74,6 +75,22 @@ def interfaces(config: Config, node: str | None = None) -> list[str]:
     checks = (check for name in names for check in config.systems[name].checks)
     checked = {check.target for check in checks if check.kind == "link"}
     return sorted(checked | {address.interface for _, address in addresses_in(config, node)})
+
+
+def watched_links(config: Config) -> dict[str, list[str]]:
+    """Return the systems for which a host with several networks must test each interface."""
+    watched: dict[str, list[str]] = {}
+    for (name, _), address in addresses_in(config, config.id):
+        system = config.systems[name]
+        is_exempt = (
+            not (system.addressing and system.addressing.peer_probes)
+            or system.type == "replicate"
+            or len(config.servers_of(name)) == 1
+            or address.interface in system.config.get("unwatched_links", ())
+        )
+        if not is_exempt and name not in watched.get(address.interface, ()):
+            watched.setdefault(address.interface, []).append(name)
+    return {} if watched.keys() == {CLUSTER} else watched
 
 
 def uplink(config: Config) -> str | None:

@@ -32,7 +32,7 @@ from flip.simulation.lans import CLUSTER, Lans
 from flip.simulation.machine import Machine
 from flip.simulation.method import Method
 from flip.simulation.observer import WorldObserver
-from flip.simulation.placement import interfaces
+from flip.simulation.placement import interfaces, watched_links
 from flip.simulation.rollout import Rollout, follow
 from flip.simulation.warm_start import introduce
 
@@ -286,36 +286,36 @@ class World(Environment[Machine]):
         else:
             self.network.heal()
 
-    def separate_networks(self, *, gateways: bool = True) -> Lans:
+    def separate_networks(self, clients: Mapping[str, bool]) -> None:
         """Give gossip a LAN of its own, before any node starts; see `flip.simulation.lans`.
 
-        The other interfaces get the subnets 192.168.0.0/24, 192.168.1.0/24 and so on, by name. A
-        machine is only on those that its systems use.
-
-        :param gateways: whether each of those has a gateway, at .254 and fe80::254.
+        :param clients: whether each other LAN has a gateway, by interface.
         """
-        lans = self.network.lans = Lans()
-        names = [name for name in interfaces(self.base) if name != CLUSTER]
-        subnets = {name: f"192.168.{number}" for number, name in enumerate(names)}
-        if gateways:
-            lans.gateways = {name: (f"{net}.254", "fe80::254") for name, net in subnets.items()}
-            lans.ips = {(ips[0], name): ips[0] for name, ips in lans.gateways.items()}
-        for number, machine in enumerate(self.machines.values(), 1):
-            machine.uplink = None
+        self.network.lans = Lans(clients)
+        self.observers.reconfigured.append(self._connect)
+        for machine in self.machines.values():
             machine.stack.plug_in(CLUSTER)
-            machine.stack.configure(Address(CLUSTER, machine.address, 16))
-            for name in sorted(subnets.keys() & interfaces(self.base, machine.id)):
-                ip = lans.ips[machine.address, name] = f"{subnets[name]}.{number}"
-                machine.stack.configure(Address(name, ip, 24), Address(name, f"fe80::{number}", 64))
-        return lans
+            self._connect(machine)
+
+    def _connect(self, machine: Machine) -> None:
+        """Give a machine its own addresses on the cluster's LAN, and on those of its systems."""
+        lans = self.lans
+        number = list(self.machines.values()).index(machine) + 1
+        machine.stack.configure(Address(CLUSTER, machine.address, 16))
+        config = machine.config
+        names = interfaces(config, machine.id)
+        for name in sorted(lans.subnets.keys() & names):
+            ip = lans.ips[machine.address, name] = f"{lans.subnets[name]}.{number}"
+            machine.stack.configure(Address(name, ip, 24), Address(name, f"fe80::{number}", 64))
+        lans.watched[machine.address] = sorted(watched_links(config))
+        self.network.changes += 1
 
     def set_port(self, host: str, interface: str, *, dead: bool) -> None:
         """Make a port drop all frames although it has a carrier, or repair it.
 
         :param host: a machine's ID, or the address of an outside host.
         """
-        lans = self.network.lans
-        assert lans is not None, "call `separate_networks` first"
+        lans = self.lans
         address = self.machines[host].address if host in self.machines else host
         update = lans.dead.add if dead else lans.dead.discard
         update((address, interface))

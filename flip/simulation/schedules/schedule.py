@@ -29,6 +29,8 @@ class Schedule:
     :ivar rule: the rule without which the run ends in a violation; None if unknown.
     :ivar files: other configurations, by the name that faults such as `apply` use for them.
     :ivar homes: the committed placement, where it differs from that of the file alone.
+    :ivar lans: whether each LAN of the VIPs has a gateway, by interface. Unless this is empty,
+        gossip has a LAN of its own; see `flip.simulation.lans`.
     """
 
     config: Mapping[str, Any]
@@ -39,10 +41,13 @@ class Schedule:
     rule: str | None = None
     files: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     homes: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    lans: Mapping[str, bool] = field(default_factory=dict)
 
     def world(self) -> World:
         """Return the cluster, with no process started."""
         world = World(self.config, self.seed, self.files)
+        if self.lans:
+            world.separate_networks(self.lans)
         if self.homes:
             world.store_first_revision(self.homes)
         elif need_consensus(self.parsed):
@@ -87,6 +92,8 @@ class Schedule:
         }
         if self.files:
             value["files"] = self.files
+        if self.lans:
+            value["lans"] = self.lans
         path.write_text(json.dumps(value, indent=2) + "\n")
 
     def __str__(self) -> str:

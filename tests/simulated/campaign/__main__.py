@@ -29,12 +29,14 @@ from tests.simulated.campaign.generator import (
     HOLD_CHANGES,
     OVERLOADS,
     PLANNED_WORK,
+    TWO_NETWORKS,
     generate,
 )
 from tests.simulated.campaign.runs import Generator, Progress, campaign, keep
 from tests.simulated.oracles.alerts import AlertCoverage
 from tests.simulated.oracles.cloud import RoutingCoverage
 from tests.simulated.oracles.maintenance_reach import Reached
+from tests.simulated.oracles.networks import NetworkCoverage
 from tests.simulated.oracles.play import play
 
 INTERRUPTED = 130  # the shell's exit status for a command ended by Ctrl-C
@@ -151,12 +153,13 @@ def _report(progress: Progress) -> None:
         )
         for event, count in sorted(tally.window_events.items()):
             print(f"    {event}: {count}")
-    if PLANNED_WORK < progress.next <= OVERLOADS:
+    if PLANNED_WORK < progress.next <= OVERLOADS or progress.next > TWO_NETWORKS:
         print("passed schedules that reached each feature:")
         by_first_seed: dict[int, Iterable[str]] = {
             PLANNED_WORK: Reached,
             ALERTS: AlertCoverage,
             CLOUDS: (*RoutingCoverage, *CloudCoverage),
+            TWO_NETWORKS: NetworkCoverage,
         }
         features = by_first_seed[max(first for first in by_first_seed if first < progress.next)]
         for feature in features:

@@ -51,6 +51,7 @@ from tests.simulated.campaign.overloads import with_overload
 from tests.simulated.campaign.roles import role_faults, with_roles
 from tests.simulated.campaign.services import add_service, fence_faults, kill_faults, service_faults
 from tests.simulated.campaign.silence import SilentService, add_silent_role
+from tests.simulated.campaign.two_networks import with_two_networks
 
 SHORTEST = 3.0  # minimum seconds during which faults occur
 LONGEST = 7.0  # maximum seconds during which faults occur
@@ -86,6 +87,7 @@ PLANNED_WORK = 11_000_000  # `flip disable`, shutdowns and `vip_first`, with cha
 ALERTS = 12_000_000  # `alert`, with lasting faults, relapses and faults of deliveries
 CLOUDS = 13_000_000  # `cloud`, with faults of its API and foreign assignments
 OVERLOADS = 14_000_000  # services that fail under their owner's load
+TWO_NETWORKS = 15_000_000  # separate LANs for gossip and the VIPs, with dead ports
 
 
 def generate(seed: int, servers: int | None = None) -> Schedule:
@@ -101,10 +103,12 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     cut off and keeps its lease. From seed `PLANNED_WORK` on, a service is disabled and its cluster
     is shut down. From seed `ALERTS` on, the cluster sends alerts about faults that last. From seed
     `CLOUDS` on, a cloud routes its VIPs. From seed `OVERLOADS` on, a service fails under its load.
+    From seed `TWO_NETWORKS` on, gossip and the VIPs have LANs that fail separately.
 
     :param servers: the cluster size; by default, two to five at random.
     """
     generators: dict[int, Callable[[int, int | None], Schedule]] = {
+        TWO_NETWORKS: lambda seed, servers: _with_hold(with_two_networks(seed, servers)),
         OVERLOADS: with_overload,
         CLOUDS: lambda seed, servers: _with_hold(_with_cloud(seed, servers)),
         ALERTS: with_alerts,

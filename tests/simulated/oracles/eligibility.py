@@ -142,6 +142,8 @@ class FailureDetected(Invariant):
                 state = eligibility.state_without(name, ExclusionCause.NO_VOTERS)
             elif machine.beliefs.is_excluded_by_cloud(name):  # `AnswerStands` checks that
                 state = machine.beliefs.state_without_cloud(name)
+            elif (rest := machine.beliefs.state_without_link_watch(name)) is not None:
+                state = rest  # `CutsJudged` checks the link watch
             if best.unhealthy and state < EligibilityState.UNFIT:
                 raise self.violated(
                     f"{machine.id} is unhealthy for {name} but reports {state.name}"

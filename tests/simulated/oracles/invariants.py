@@ -48,6 +48,12 @@ from tests.simulated.oracles.latest_report import LatestReportTrue
 from tests.simulated.oracles.lease_stability import LeaseStability
 from tests.simulated.oracles.lost_voters import GivesWay
 from tests.simulated.oracles.neighbours import Neighbours
+from tests.simulated.oracles.networks import (
+    CutsJudged,
+    DeadLanHarmless,
+    NetworkCoverage,
+    StrandingJudged,
+)
 from tests.simulated.oracles.next_owner import LiveNextOwner
 from tests.simulated.oracles.relayed import RelayedGivesWay
 from tests.simulated.oracles.reports import OutagesReported
@@ -125,6 +131,11 @@ class Invariants:
             LingersBriefly(world, truth, self.cloud),
         ):
             world.observe(observer)
+        self.network_coverage: set[NetworkCoverage] = set()
+        if world.network.lans is not None:
+            world.observe(CutsJudged(world, truth, self.network_coverage))
+            world.observe(StrandingJudged(world, truth, self.network_coverage))
+            world.observe(DeadLanHarmless(world, truth, self.neighbours, self.network_coverage))
         if reports:
             world.observe(self.reports)
             world.observe(self.alerts)

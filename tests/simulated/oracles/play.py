@@ -43,7 +43,7 @@ class ScheduleResult:
     :ivar simulated: the total simulated seconds.
     :ivar window_events: the kinds of event that happened while a change stopped a fenced resource.
     :ivar reached: the features that the run has reached; see `Reached`, `AlertCoverage`,
-        `RoutingCoverage` and `CloudCoverage`.
+        `RoutingCoverage`, `CloudCoverage` and `NetworkCoverage`.
     """
 
     recovery: float
@@ -102,7 +102,7 @@ def play(
         world.run(_notice_delay(world, {fault.kind for fault in schedule.parsed}))
         outcome = _recover(world, invariants, stops)
         features = *reach.features, *invariants.alerts.coverage, *invariants.cloud.coverage
-        reached = tuple(sorted(map(str, features)))
+        reached = tuple(sorted(map(str, (*features, *invariants.network_coverage))))
         return replace(outcome, window_events=tuple(sorted(window.events)), reached=reached)
 
 

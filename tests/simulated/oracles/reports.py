@@ -19,7 +19,7 @@ from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
-from tests.simulated.oracles.true_health import true_health
+from tests.simulated.oracles.true_health import has_dead_port, true_health
 
 RECENT = 10.0  # seconds after an outage within which an event can be about it
 
@@ -35,9 +35,9 @@ class OutagesReported(Invariant):
     """No `taken` event gives a figure below the true outage; it may give none.
 
     The true outage begins when the last owner starts `down`, loses power, or lets an address
-    expire. If that node has found itself unhealthy, it begins when the check or the link really
-    failed. It ends when the next owner's `alive` has succeeded, or the last owner has restored an
-    address without a hook. A disabled system has no outage.
+    expire. If that node has found itself unhealthy, it begins when the check, the link or its
+    port really failed. It ends when the next owner's `alive` has succeeded, or the last owner has
+    restored an address without a hook. A disabled system has no outage.
 
     A figure may fall short by the time that news takes: one rotation of probes and their timeout.
     No bound holds if packets were lost or late during the outage, or the reporting node was
@@ -80,7 +80,7 @@ class OutagesReported(Invariant):
             (machine.id, system): self._unhealthy_since.get((machine.id, system), now)
             for machine in self.world.machines.values()
             for system in machine.config.me.systems
-            if true_health(machine, system)[0].unhealthy
+            if true_health(machine, system)[0].unhealthy or has_dead_port(machine, system)
         }
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:

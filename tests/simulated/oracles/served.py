@@ -63,7 +63,8 @@ class Served(Invariant):
     `verify` hook has to detect the loss.
 
     A paused owner is not expected to restore anything but an address. A system that the newest
-    configuration disables does not count.
+    configuration disables does not count. With two networks, a VIP is also served if its owner has
+    lost only gossip, and so can still prove its ownership on the VIP's link (R12).
 
     The timer restarts after conditions beyond flip's control:
 
@@ -206,6 +207,7 @@ class Served(Invariant):
         """Return whether the nodes are right to leave a data point without an owner."""
         return (
             self._is_in_conflict(point, side.machines)
+            or self._answers_from_outside(point, side.machines)
             or self._awaits_absent_holder(point, side.machines)
             or any(_is_left_alone(machine, point) for machine in side.machines)
             or self._is_mac_in_use(point, side.outdated)
@@ -298,6 +300,17 @@ class Served(Invariant):
             address.ip in foreign_hosts
             for machine in side
             for address in machine.placement.addresses_of(point)
+        )
+
+    def _answers_from_outside(self, point: Point, side: Collection[Machine]) -> bool:
+        """Return whether a running node serves a VIP on a LAN that works, while gossip does not."""
+        network = self.world.network
+        return network.lans is not None and any(
+            network.passes_frames(address.interface, owner.address, machine.address)
+            for owner in self.truth.running()
+            if point in owner.resources.served
+            for address in owner.placement.addresses_of(point)
+            for machine in side
         )
 
     def _side(self) -> Collection[Machine]:

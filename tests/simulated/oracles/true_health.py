@@ -29,6 +29,7 @@ from flip.simulation.health import (
     role_passes,
 )
 from flip.simulation.machine import Machine
+from flip.simulation.placement import watched_links
 
 
 class TrueHealth(NamedTuple):
@@ -60,6 +61,15 @@ def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
         timeout_penalties += SILENCE_PENALTY  # it depends on the peers
     hook_penalty = ACQUIRE_PENALTY if _may_have_failed_to_acquire(machine, system) else 0
     return best, worst._replace(penalty=worst.penalty + timeout_penalties + hook_penalty)
+
+
+def has_dead_port(machine: Machine, system: str) -> bool:
+    """Return whether a link that the node tests for a system passes no frames."""
+    lans = machine.world.network.lans
+    return lans is not None and any(
+        system in systems and (machine.address, interface) in lans.dead
+        for interface, systems in watched_links(machine.config).items()
+    )
 
 
 def _may_be_silent(machine: Machine, system: str, check: Check) -> bool:

@@ -13,9 +13,15 @@ from hamcrest import (
     not_,
     string_contains_in_order,
 )
+from twisted.internet.defer import succeed
 
+from flip.addresses.networks.link_watch import LinkWatch
+from flip.addresses.peers.resolution import UNHEARD
+from flip.addresses.peers.verifier import Verifier
+from flip.cluster.wire.eligibility import EligibilityState
 from flip.errors import AddressError
-from flip.kernel.arp_ndp.budget import LIMIT
+from flip.kernel.arp_ndp.budget import LIMIT, ProbeBudget
+from flip.kernel.interface import Neighbour
 from flip.simulation import kernel
 from flip.simulation.lans import CLUSTER
 from tests.simulated.scenarios.two_networks_case import (
@@ -30,17 +36,20 @@ from tests.simulated.scenarios.two_networks_case import (
 )
 from tests.support.marks import first_tier
 
-MARKS = [first_tier]
-
 FAILOVER = 1.8  # seconds
+ANNOUNCING = 6  # seconds after which the announcements and first probes leave room in the budget
 
 
+@first_tier
 class FailoverTests(TwoNetworksCase):
-    def cut_owner(self, limit=FAILOVER, heir="n1"):
+    settling = ANNOUNCING
+
+    def cut_owner(self, limit=FAILOVER):
         self.set_ports(LINK, "n0")
-        return self.await_owner(heir, limit)
+        return self.await_owner("n1", limit)
 
     def test_vip_moves_after_the_timeout_and_returns_with_the_link(self):
+        self.checks_invariants = True
         for description in (
             described(),
             described(vip=SIX),
@@ -65,12 +74,22 @@ class FailoverTests(TwoNetworksCase):
         self.assert_codes()
 
     def test_reported_outage_includes_the_time_until_the_verdict(self):
-        world = self.begin()
+        self.begin()
         seconds = self.cut_owner()
-        world.run(3)
-        events = world["n1"].running_node.journal.events(100)
+        assert_that(self.reported_outage(), greater_than_or_equal_to(seconds))
+
+    def test_reported_outage_includes_the_silence_before_a_lost_carrier(self):
+        world = self.begin()
+        self.set_ports(LINK)
+        world.run(2)
+        world["n0"].stack.set_link(LINK, up=False)
+        assert_that(self.reported_outage(), greater_than_or_equal_to(2))
+
+    def reported_outage(self):
+        self.world.run(3)
+        events = self.world["n1"].running_node.journal.events(100)
         [outage] = [event.about.unserved for event in events if event.about.unserved]
-        assert_that(outage, greater_than_or_equal_to(seconds))
+        return outage
 
     def test_standby_that_is_cut_off_is_passed_over(self):
         world = self.begin()
@@ -79,11 +98,6 @@ class FailoverTests(TwoNetworksCase):
         self.assert_codes("link-cut")
         world["n0"].reboot()
         self.await_owner("n2", 3)
-
-    def test_two_of_three_are_cut_off(self):
-        self.begin()
-        self.set_ports(LINK, "n1")
-        self.cut_owner(3.5, heir="n2")  # n2 lacks the budget to answer both at once
 
     def test_peers_are_enough_as_neighbours(self):
         self.begin(gateways=False)
@@ -95,6 +109,13 @@ class FailoverTests(TwoNetworksCase):
         self.assert_still(12)
         self.assert_codes()
         self.cut_owner()
+
+    def test_gateway_that_appears_later_is_found(self):
+        self.prepare(described(2, WITNESS))
+        gateway = self.lans.gateways.pop(LINK)
+        self.start()
+        self.lans.gateways[LINK] = gateway
+        self.cut_owner(2.6)
 
     def test_host_without_an_own_address_is_judged_once_it_has_had_a_reply(self):
         world = self.prepare()
@@ -112,13 +133,16 @@ class FailoverTests(TwoNetworksCase):
         self.begin(described(systems=systems))
         self.set_ports(CLUSTER, "n0")
         self.await_owner("n1", 2.6)
+        detours = self.world["n0"].running_node.parts.membership.protocol.second_path.detours
+        assert_that([detour.interface for detour in detours], equal_to([LINK]))
 
     def test_exclusion_survives_a_restart(self):
         self.begin()
         self.cut_owner()
         self.moves.clear()
         self.restart("n0")
-        self.assert_still(5)
+        assert_that(self.world["n0"].eligibility_state("ip"), equal_to(EligibilityState.UNFIT))
+        self.assert_still(3)
         self.assert_codes("link-cut")
 
     def test_exclusion_ends_when_a_change_exempts_the_system(self):
@@ -128,6 +152,7 @@ class FailoverTests(TwoNetworksCase):
         self.await_owner("n0", 2)
 
 
+@first_tier
 class EvidenceTests(TwoNetworksCase):
     """Nothing moves, and nothing is released, unless a peer does better."""
 
@@ -139,16 +164,6 @@ class EvidenceTests(TwoNetworksCase):
         self.set_ports(LINK, dead=False)
         self.assert_still(3)
         self.assert_codes()
-
-    def test_port_that_returns_a_second_after_the_others(self):
-        for outage in (3.1, 4.2, 6):
-            self.begin()
-            self.set_ports(LINK)
-            self.assert_still(outage)
-            self.set_ports(LINK, "n1", "n2", dead=False)
-            self.assert_still(1)
-            self.set_ports(LINK, "n0", dead=False)
-            self.assert_still(3)
 
     def test_port_that_never_returns(self):
         self.begin()
@@ -197,25 +212,46 @@ class EvidenceTests(TwoNetworksCase):
         self.set_ports(LINK, "n0")
         self.assert_still(4)
 
-    def test_short_cuts(self):
+    def test_reply_that_a_peer_may_have_dropped_is_no_evidence(self):
         self.begin()
-        for _ in range(6):
-            self.set_ports(LINK, "n0")
-            self.assert_still(1.2)
-            self.set_ports(LINK, "n0", dead=False)
-            self.assert_still(0.4)
+        self.patch(Verifier, "_no_reply", lambda *arguments: UNHEARD)
+        self.set_ports(LINK, "n0")
+        self.assert_still(3)
 
-    def test_loss_of_a_fifth_in_each_direction(self):
+    def test_vip_is_never_a_neighbour(self):
+        """It may move to this host, or be released."""
+        asked = set()
+        self.patch(kernel, "replies", lambda by, to: asked.add((by.id, to.ip)) or ())
+        self.patch(kernel.StackClient, "neighbours_on", lambda *arguments: succeed([VIP]))
+        self.patch(kernel.SimulatedKernel, "resolve", lambda *arguments: succeed(None))
+        world = self.prepare(described(2, WITNESS), gateways=False)
+        world.start()
+        world.run(1)
+        world["n1"].running_node.parts.addresses._kernel._replies.append(Neighbour(LINK, VIP))
+        world.run(1)
+        assert_that({ip for id, ip in asked if id == "n1"}, equal_to({world["n0"].address}))
+
+    def test_upgrade_from_a_release_without_the_watch_awaits_no_link(self):
         world = self.begin()
-        world.network.loss = 0.2
-        self.assert_still(60)
+        self.patch(LinkWatch, "resume", lambda *arguments: None)
+        self.set_ports(LINK)
+        self.restart("n1")
+        self.assert_still(0.5)
+        assert_that(world["n1"].eligibility_state("ip"), equal_to(EligibilityState.FIT))
 
     def test_exempt_systems_send_nothing_and_stay(self):
+        self.settling = ANNOUNCING
         for config in ({"peer_probes": False}, {"unwatched_links": [LINK]}):
             self.begin(described(config=config))
             self.set_ports(LINK, "n0")
             self.assert_still(4)
             assert_that(self.frames["n2", LINK], empty())
+
+    def test_unwatched_link_beside_a_watched_one(self):
+        unwatched = vip_system(config={"unwatched_links": [LINK]})
+        self.begin(described(systems={"ip": unwatched, "web": vip_system(SIX, "eth1")}))
+        self.set_ports(LINK, "n0")
+        self.assert_still(4)
 
     def test_cluster_on_one_lan_sends_nothing_new(self):
         self.begin(described(vip="10.0.0.101", interface=CLUSTER))
@@ -229,6 +265,7 @@ class EvidenceTests(TwoNetworksCase):
         self.assert_codes("address-unreachable")
 
 
+@first_tier
 class ReturnTests(TwoNetworksCase):
     def test_node_that_starts_while_it_is_cut_off_takes_nothing_back(self):
         world = self.begin()
@@ -251,6 +288,53 @@ class ReturnTests(TwoNetworksCase):
         self.set_ports(LINK, "n0", dead=False)
         self.await_owner("n0", 2)
 
+    def test_reply_from_before_the_loss_of_the_carrier_does_not_count(self):
+        world = self.begin()
+        world.run_until(lambda: world["n0"].running_node.parts.addresses._kernel._replies, 1)
+        world["n0"].stack.set_link(LINK, up=False)
+        self.await_owner("n1", 0.2)
+        self.set_ports(LINK, "n0")
+        self.moves.clear()
+        world["n0"].stack.set_link(LINK, up=True)
+        self.assert_still(1)
+
+    def test_link_that_cannot_be_tested_is_awaited_for_a_limited_time(self):
+        self.patch(ProbeBudget, "room", lambda *arguments: 0)
+        self.prepare().start()
+        self.await_owner("n0", 5)
+
+    def test_cut_outlasts_its_interface(self):
+        world = self.begin()
+        self.set_ports(LINK, "n0")
+        self.await_owner("n1", 3)
+        self.set_ports(LINK)
+        self.moves.clear()
+        world["n0"].stack.pull_out(LINK)
+        world.run(0.5)
+        world["n0"].stack.plug_in(LINK)
+        self.assert_still(4)
+
+    def test_owner_ends_a_split_brain_without_waiting_for_its_link(self):
+        world = self.begin(described(2, WITNESS))
+        world.cut(["n0"], ["n1"])
+        world.run_until(lambda: len(self.owners()) == 2, 3)
+        self.set_ports(LINK, "n1")
+        world["n1"].stack.set_link(LINK, up=False)
+        world.run(0.1)
+        world["n1"].stack.set_link(LINK, up=True)
+        world.heal()
+        self.await_owner("n0", 1)
+
+    def test_wait_for_the_link_survives_a_restart(self):
+        world = self.begin()
+        world["n0"].stack.set_link(LINK, up=False)
+        self.await_owner("n1", 1)
+        self.set_ports(LINK, "n0")
+        self.moves.clear()
+        world["n0"].stack.set_link(LINK, up=True)
+        self.restart("n0")
+        self.assert_still(4)
+
     def test_working_link_hardly_delays_the_failback(self):
         world = self.begin()
         world["n0"].stack.set_link(LINK, up=False)
@@ -270,7 +354,9 @@ class ReturnTests(TwoNetworksCase):
         self.set_ports(LINK)
         self.inject("drain n0")
         self.await_owner("n1", 2)
-        world.run(20)
+        world.run(1)
+        self.restart("n1")
+        world.run(2)
         announced = []
         world.observers.announced.append(lambda machine, point: announced.append(machine.id))
         self.set_ports(LINK, dead=False)
@@ -278,19 +364,21 @@ class ReturnTests(TwoNetworksCase):
         assert_that(set(announced), equal_to({"n1"}))
 
 
+@first_tier
 class BudgetTests(TwoNetworksCase):
     VLANS = tuple(f"eth0.{number}" for number in range(8))
 
-    def begin_trunk(self):
+    settling = ANNOUNCING
+
+    def begin_trunk(self, vlans=VLANS):
         systems = {
-            name: vip_system(f"192.168.{number}.101", name)
-            for number, name in enumerate(self.VLANS)
+            name: vip_system(f"192.168.{number}.101", name) for number, name in enumerate(vlans)
         }
         world = self.prepare(described(systems=systems))
         for machine in world.machines.values():
             stack = machine.stack
             stack.plug_in("trunk")
-            for name in self.VLANS:
+            for name in vlans:
                 stack.put_link(stack.links[name]._replace(parent=stack.links["trunk"].number))
         return self.start()
 
@@ -304,13 +392,22 @@ class BudgetTests(TwoNetworksCase):
         del self.frames["n0", "trunk"], self.frames["n1", "trunk"]  # they announce and probe too
         self.assert_busiest_second(LIMIT, since=began)
 
-    def test_deaf_hosts_stay_within_the_budget(self):
-        world = self.begin()
-        world.run(10)
-        began = world.now
-        self.set_ports(LINK)
-        world.run(4)
-        self.assert_busiest_second(LIMIT + 1, since=began)  # the owner's sweep for duplicates
+    def test_vlan_that_cannot_send_keeps_no_other_from_being_tested(self):
+        jammed, other = self.VLANS[:2]
+        world = self.begin_trunk((jammed, other))
+        host = world["n0"].running_node.parts.addresses._kernel
+        ask = host.ask_neighbour
+
+        def ask_unless_jammed(neighbour, source):
+            if neighbour.interface == jammed:
+                raise AddressError(f"Cannot send on {jammed}: its queue is full.")
+            ask(neighbour, source)
+
+        self.set_ports(jammed, "n0")
+        world.run(0.8)  # a search begins
+        host.ask_neighbour = ask_unless_jammed
+        self.set_ports(other, "n0")
+        self.await_owner("n1", 4, other)
 
     def test_request_that_waits_for_the_budget_is_no_miss(self):
         world = self.begin()
@@ -320,6 +417,25 @@ class BudgetTests(TwoNetworksCase):
             budget.count(LINK, LIMIT)
             self.assert_still(0.5)
         assert_that(self.await_owner("n1", 3), greater_than(1.5))
+
+    def test_search_sends_only_what_the_last_frame_allows(self):
+        world = self.begin()
+        world["n0"].running_node.parts.addresses._kernel.budget.room = lambda interface: 1
+        self.set_ports(LINK, "n0")
+        self.frames.clear()
+        world.run(1.4)
+        times = self.frames["n0", LINK]
+        assert_that(times, equal_to(sorted(set(times))))
+
+    def test_replies_to_peer_probes_count_on_the_owner(self):
+        counted = []  # for each request, the frames since it can have been sent
+
+        def requested(verifier, owner, request):
+            counted.append(sum(self.world.now - time < 0.003 for time in self.frames[owner, LINK]))
+
+        self.patch(Verifier, "requested", requested)
+        self.begin()
+        assert_that(min(counted), greater_than_or_equal_to(2))  # the VIP and the control
 
     def test_peer_probes_of_many_vips_leave_room_for_the_watch(self):
         vips = [f"192.168.0.{number}" for number in range(100, 160)]
@@ -331,3 +447,45 @@ class BudgetTests(TwoNetworksCase):
         assert_that(self.status("n0")["systems"]["ip"]["addresses"][VIP]["verified"])
         self.set_ports(LINK, "n0")
         self.await_owner("n1", FAILOVER + 1.1)
+
+
+class CombinationTests(TwoNetworksCase):
+    """Longer runs, whose rules also have cheaper tests."""
+
+    settling = ANNOUNCING
+
+    def test_port_that_returns_a_second_after_the_others(self):
+        for outage in (3.1, 4.2, 6):
+            self.begin()
+            self.set_ports(LINK)
+            self.assert_still(outage)
+            self.set_ports(LINK, "n1", "n2", dead=False)
+            self.assert_still(1)
+            self.set_ports(LINK, "n0", dead=False)
+            self.assert_still(3)
+
+    def test_short_cuts(self):
+        self.begin()
+        for _ in range(6):
+            self.set_ports(LINK, "n0")
+            self.assert_still(1.2)
+            self.set_ports(LINK, "n0", dead=False)
+            self.assert_still(0.4)
+
+    def test_loss_of_a_fifth_in_each_direction(self):
+        world = self.begin()
+        world.network.loss = 0.2
+        self.assert_still(60)
+
+    def test_deaf_hosts_stay_within_the_budget(self):
+        world = self.begin()
+        world.run(10)
+        began = world.now
+        self.set_ports(LINK)
+        world.run(4)
+        self.assert_busiest_second(LIMIT + 1, since=began)  # the owner's sweep for duplicates
+
+    def test_two_of_three_are_cut_off(self):
+        self.begin()
+        self.set_ports(LINK, "n0", "n1")
+        self.await_owner("n2", 3.5)  # n2 lacks the budget to answer both at once

@@ -1,5 +1,7 @@
 """The cluster's LAN fails, and gossip takes the LAN of the VIP."""
 
+from functools import partial
+
 from hamcrest import (
     assert_that,
     contains_string,
@@ -12,6 +14,7 @@ from hamcrest import (
     string_contains_in_order,
 )
 
+from flip.addresses.networks import gossip_network
 from flip.cluster.consensus.bootstrap import firewalled
 from flip.simulation.lans import CLUSTER
 from flip.simulation.network import Network
@@ -29,7 +32,15 @@ MARKS = [first_tier]
 HANDOVER = [("n0", "ip", "releases"), ("n1", "ip", "acquires")]
 
 
+def with_arbiter():
+    description = described()
+    description["servers"]["n2"]["systems"] = []
+    return description
+
+
 class FailedLanTests(TwoNetworksCase):
+    checks_invariants = True
+
     def test_nothing_moves_and_every_node_names_the_network(self):
         for description in (described(), described(exclusive=True), described(2, GATEWAY)):
             world = self.begin(description)
@@ -97,7 +108,9 @@ class StrandedTests(TwoNetworksCase):
         self.await_owner("n1", 4)
 
     def test_owner_hands_over_in_order_and_returns_with_the_network(self):
-        for description in (described(), described(exclusive=True), described(2, WITNESS)):
+        self.checks_invariants = True
+        pair = described(2) | {"witness": {"ping": [WITNESS, GATEWAY]}}
+        for description in (described(), described(exclusive=True), pair):
             self.strand_owner(description)
             assert_that(self.moves, equal_to(HANDOVER))
             assert_that(self.troubles("n0"), has_entry("not-eligible", contains_string(CLUSTER)))
@@ -106,9 +119,7 @@ class StrandedTests(TwoNetworksCase):
             self.await_owner("n0", 2)
 
     def test_arbiter_on_the_cluster_lan_only_is_a_third_node(self):
-        description = described()
-        description["servers"]["n2"]["systems"] = []
-        self.strand_owner(description)
+        self.strand_owner(with_arbiter())
         self.world.run(1)
         assert_that(self.troubles("n2"), has_entry("network-failed", contains_string("n0")))
 
@@ -128,11 +139,15 @@ class StrandedTests(TwoNetworksCase):
         self.assert_codes("network-failed")
 
     def test_node_that_only_cannot_send_is_stranded(self):
-        world = self.begin()
+        for description in (described(), with_arbiter()):
+            self.begin(description)
+            self.mute_on_first_path("n0")
+            self.await_owner("n1", 7)
+
+    def mute_on_first_path(self, id):
         routes = self.lans.routes
-        mute = world["n0"].address
+        mute = self.world[id].address
         self.lans.routes = lambda source, target: source != mute and routes(source, target)
-        self.await_owner("n1", 6)
 
     def test_port_that_returns_a_second_after_the_others(self):
         self.begin()
@@ -153,17 +168,45 @@ class StrandedTests(TwoNetworksCase):
         self.world["n0"].start()
         self.assert_still(6)
 
+    def test_node_whose_port_was_repaired_while_it_was_off_is_not_stranded(self):
+        self.strand_owner()
+        world = self.world
+        world["n0"].reboot()
+        self.set_ports(CLUSTER, "n0", dead=False)
+        world.run(3)
+        world.network.udp_only = True  # so that the peers' records arrive in a datagram
+        send = world.network.send_datagram  # the first path is the slower one
+        world.network.send_datagram = lambda *packet: world.schedule(0.01, partial(send, *packet))
+        world["n0"].start()
+        world.run_until(lambda: world["n0"].beliefs.is_stranded or self.owners() == ["n0"], 3)
+        assert_that(self.owners(), equal_to(["n0"]))
+
     def test_drained_node_ranks_before_a_stranded_one(self):
         self.strand_owner()
         self.inject("drain n2")
         self.world["n1"].reboot()
         self.await_owner("n2", 4)
 
+    def test_exclusion_ends_when_a_change_removes_the_second_path(self):
+        self.strand_owner()
+        self.change(described(config={"peer_probes": False}))
+        self.world.run_until(lambda: not self.world["n0"].beliefs.is_stranded, 1)
+
     def test_nothing_moves_back_when_the_others_lose_the_network_too(self):
         self.strand_owner()
         self.moves.clear()
         self.fail_cluster_lan()
-        self.assert_still(6)
+        self.assert_still(4)
+        self.restart("n0")
+        self.assert_still(2)
+
+    def test_name_is_withdrawn_when_the_others_lose_the_network_too(self):
+        self.strand_owner()
+        self.world["n0"].reboot()
+        self.fail_cluster_lan()
+        self.world.run(4)
+        self.world["n0"].start()
+        self.await_owner("n0", 4)
 
 
 class StatusTests(TwoNetworksCase):
@@ -171,10 +214,11 @@ class StatusTests(TwoNetworksCase):
         return self.status(id)["members"][peer]["second_path"]
 
     def test_path_is_tested_in_both_directions_and_is_no_alarm(self):
+        self.patch(gossip_network, "TEST_INTERVAL", 5.0)
         world = self.prepare()
         self.lans.firewalled.add(world["n2"].address)
         self.start()
-        world.run(2)
+        world.run(5.5)
         assert_that(
             self.path("n0", "n1"), equal_to({"interface": LINK, "works": True, "needed": False})
         )
@@ -182,13 +226,27 @@ class StatusTests(TwoNetworksCase):
         assert_that(self.path("n2", "n0"), has_entries(works=False))
         self.assert_codes()
         self.lans.firewalled.clear()
-        world.run(61)
+        world.run(6)
         assert_that(self.path("n0", "n2"), has_entries(works=True))
+
+    def test_short_failure_is_no_alarm(self):
+        world = self.begin()
+        self.fail_cluster_lan()
+        world.run(1.5)
+        self.assert_codes()
+
+    def test_ipv6_servers_have_no_second_path(self):
+        description = described()
+        for number, server in enumerate(description["servers"].values(), 1):
+            server["ip"] = f"fd00::{number}"
+        self.prepare(description).start()
+        self.world.run(1)
+        assert_that(self.status("n0")["members"]["n1"], not_(has_key("second_path")))
 
     def test_healthy_cluster_sends_no_copies(self):
         world = self.begin()
-        world.run(10)
+        world.run(8)  # those of the start end
         copies = []
         self.patch(Network, "send_detoured", lambda *arguments: copies.append(arguments))
-        world.run(10)
+        world.run(3)
         assert_that(copies, empty())

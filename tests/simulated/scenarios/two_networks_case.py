@@ -8,7 +8,9 @@ from flip.kernel.arp_ndp.budget import ProbeBudget, port_of
 from flip.monitoring.reports.status import status
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.lans import CLUSTER
+from flip.simulation.placement import interfaces
 from flip.simulation.world import World
+from tests.simulated.oracles.invariants import Invariants
 from tests.simulated.scenarios.case import ClusterTestCase, larger
 
 VIP, SIX = "192.168.0.101", "fe80::101"
@@ -32,6 +34,15 @@ def described(servers=3, witness=None, systems=None, **settings):
 
 
 class TwoNetworksCase(ClusterTestCase):
+    """Builds such hosts, and records what they do.
+
+    :cvar checks_invariants: they double the cost, and know no fault that a test patches in.
+    :cvar settling: the seconds from the first acquisition to the test.
+    """
+
+    checks_invariants = False
+    settling = 2.5
+
     def setUp(self):
         count = ProbeBudget.count
 
@@ -48,7 +59,11 @@ class TwoNetworksCase(ClusterTestCase):
         """Build the hosts, and record every change of an owner and every frame."""
         self.world = world = World(description or described(), seed)
         self.addCleanup(world.close)
-        self.lans = world.separate_networks(gateways=gateways)
+        clients = [name for name in interfaces(world.base) if name != CLUSTER]
+        world.separate_networks(dict.fromkeys(clients, gateways))
+        self.lans = world.lans
+        if self.checks_invariants:
+            self.invariants = Invariants(world)
         self.moves = []
         self.frames = defaultdict(list)  # the times of the frames, by machine and physical port
         world.observers.served_changed.append(self._served_changed)
@@ -58,11 +73,11 @@ class TwoNetworksCase(ClusterTestCase):
         self.moves.append((machine.id, point[0], "acquires" if serves else "releases"))
 
     def start(self):
-        """Start all nodes, and wait until the announcements and first probes are over."""
+        """Start all nodes, and wait until the cluster has settled."""
         world = self.world
         world.start()
         world.run_until(lambda: self.owners(next(iter(world.base.systems))) == ["n0"], 10)
-        world.run(6)
+        world.run(self.settling)
         self.moves.clear()
         return world
 

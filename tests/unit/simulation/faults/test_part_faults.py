@@ -105,11 +105,11 @@ class LinkTests(FaultTestCase):
 
     def test_conflict_makes_a_foreign_host_answer_for_the_address(self) -> None:
         world = self.faulty(addresses(), f"conflict {TWO}@5-8", f"conflict {TWO}@6-9")
-        ip = Address("eth0", TWO, 32).ip
+        vip = Address("eth0", TWO, 32)
         world.run(4.5)
-        assert_that([mac for _, mac in answers(world["flip1"], ip)], equal_to([FOREIGN_MAC]))
+        assert_that([mac for _, mac in answers(world["flip1"], vip)], equal_to([FOREIGN_MAC]))
         world.run(1)
-        assert_that(list(answers(world["flip1"], ip)), empty())
+        assert_that(list(answers(world["flip1"], vip)), empty())
 
     def test_link_changes_are_noticed_despite_netlink_overruns(self) -> None:
         world = self.faulty(addresses(), "overrun flip1@4.5-9", "link flip1@5-8")
