@@ -248,7 +248,7 @@ class AddressService:
             managed,
             configured=wanted.configured,
             serves=self._serves,
-            other_report=self.networks.watch.reported,
+            link_watch=self.networks.watch,
         )
         self._duplicates = DuplicateWatch(
             clock,

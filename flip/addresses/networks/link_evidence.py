@@ -150,6 +150,12 @@ class NeighbourEvidence:
             self.first = Neighbour(self.interface, ip)
 
     @property
+    def is_doubted(self) -> bool:
+        """Whether a search has lasted most of its time, and a peer has done better in it."""
+        is_late = self.stage is LinkStage.SEARCHING and self.misses > ROUND_TURNS
+        return is_late and bool(self._sightings)
+
+    @property
     def proof(self) -> Sighting | None:
         """The report that shows this host to be cut off, or None."""
         if self.stage is not LinkStage.SEARCHING or self.misses < TRIES:

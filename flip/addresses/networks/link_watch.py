@@ -13,7 +13,7 @@ from itertools import groupby
 from typing import NamedTuple
 
 from flip.addresses.neighbours.conflicts import ConditionLog
-from flip.addresses.networks.link_evidence import SEARCH_TURNS, LinkStage
+from flip.addresses.networks.link_evidence import ROUND_TURNS, SEARCH_TURNS, LinkStage
 from flip.addresses.networks.link_test import LinkTest, Surroundings
 from flip.addresses.networks.vip_links import VipLink
 from flip.addresses.peers.verifier import own_addresses
@@ -23,7 +23,7 @@ from flip.cluster.membership.probe import TRIES
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.cluster.wire.messages import ProbeReport
 from flip.config import Config
-from flip.kernel.arp_ndp.budget import port_of
+from flip.kernel.arp_ndp.budget import WINDOW, port_of
 from flip.kernel.interface import Neighbour
 from flip.process.memories import Memory
 from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
@@ -106,6 +106,7 @@ class LinkWatch:
         self._recovered = recovered
         self._announce = announce
         self._acquired_at = -math.inf
+        self._resting_until = -math.inf  # only searches have turns until then
         self._events = events
         self._changed = changed
         self._timers = Timers(self._clock)
@@ -185,6 +186,12 @@ class LinkWatch:
         for test in self.tests.values():
             test.reported(peer, report)
 
+    def assisted(self, interface: str) -> None:
+        """Leave the budget to the next questions of the peers, unless this node just has."""
+        now = self._clock.seconds()
+        if interface in self.tests and now >= self._resting_until + 2 * WINDOW:
+            self._resting_until = now + ROUND_TURNS * step_length(self._view.current.config)
+
     def stop(self) -> None:
         """Cancel the timers."""
         self._timers.stop()
@@ -223,6 +230,8 @@ class LinkWatch:
         ]
         if searched:
             return max(searched, key=lambda test: test.evidence.misses)
+        if self._clock.seconds() < self._resting_until:
+            return None
         pause = (SILENT_STEPS - 0.5) * step_length(self._view.current.config)
         due = (
             test
@@ -263,12 +272,15 @@ class LinkWatch:
     def _exclusions_for(self, test: LinkTest, now: float) -> Iterator[tuple[Exclusion, str]]:
         """Yield the exclusions for a link; like a lost carrier, a cut counts after `fall_after`.
 
-        An owner awaits no link, because it could then not even release to end a split brain.
+        A standby also awaits a link that a peer has found cut once, or it would take over from an
+        owner that was cut off at the same moment. An owner awaits no link, because it could then
+        not even release to end a split brain.
         """
-        if test.cut is None and not test.is_awaited:
+        is_in_doubt = test.is_awaited or test.evidence.is_doubted
+        if test.cut is None and not is_in_doubt:
             return
         subject = SUBJECT + test.interface
-        awaiting = test.vips.places.keys() - self._held_systems() if test.is_awaited else ()
+        awaiting = test.vips.places.keys() - self._held_systems() if is_in_doubt else ()
         for name in test.vips.places:
             cut = Exclusion(name, ExclusionCause.LINK, subject)
             delay = self._view.current.systems[name].fall_after(test.interface)

@@ -10,7 +10,8 @@ from collections.abc import Callable, Set
 from ipaddress import IPv4Interface, ip_interface
 
 from flip.addresses.neighbours.conflicts import ConditionLog
-from flip.addresses.networks.gossip_network import GossipNetwork, Partners
+from flip.addresses.networks.gossip_network import GossipNetwork, Partners, PathState
+from flip.addresses.networks.link_evidence import LinkStage
 from flip.addresses.networks.link_test import Surroundings
 from flip.addresses.networks.link_watch import LinkWatch, step_length
 from flip.addresses.networks.vip_links import VipLink, watched_links
@@ -21,6 +22,8 @@ from flip.cluster.membership.repeat import repeating
 from flip.cluster.membership.second_path import Detour
 from flip.kernel.interface import Address, Assigned, Link, can_probe
 from flip.reconciler.candidacy.eligibility import Eligibility
+
+SILENCE = 4.0  # seconds; within these, a peer would have reported that it reaches this host
 
 
 class Networks:
@@ -47,6 +50,7 @@ class Networks:
         changed: Callable[[], None],
     ) -> None:
         clock, self._kernel, _, self._view, roster, _ = surroundings
+        self._clock = clock
         self.is_restart = False
         self.watch = LinkWatch(
             surroundings,
@@ -138,6 +142,16 @@ class Networks:
         subnet = ip_interface((gossip.ip, gossip.prefix)).network
         network = f"the cluster's network ({subnet} on {gossip.interface})"
         self.gossip.use(gossip.interface, network, detours)
+
+    def second_path(self, peer: str) -> PathState | None:
+        """Return `GossipNetwork.state`, unless the link has gone silent since the last test."""
+        state = self.gossip.state(peer)
+        if state is None or state.is_needed:
+            return state
+        test = self.watch.tests[state.interface]
+        is_silent = test.evidence.stage is LinkStage.SILENT and test.evidence.has_worked
+        has_failed = is_silent and self._clock.seconds() - test.reached_at > SILENCE
+        return state._replace(works=False) if has_failed or not test.is_up else state
 
     def _step(self) -> None:
         self.watch.step()

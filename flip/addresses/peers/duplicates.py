@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from itertools import islice
+from itertools import batched, islice
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -34,6 +34,7 @@ from flip.errors import AddressError
 from flip.kernel.interface import Kernel
 
 SWEEP = 5.0  # seconds between two steps of the sweep
+BURST = 2  # data points of a step that are probed together, which leaves room in the port's budget
 NAMED = 3  # the most hosts that one alarm names
 LEFTOVER_GRACE = 15.0  # seconds from the end of a claim until probes have noticed the removal
 
@@ -123,7 +124,10 @@ class DuplicateWatch:
             self._unswept = iter([point for point in self._managed.by_point if point[0] in watched])
             points = list(islice(self._unswept, AT_ONCE))
         if points:
-            self._detector.verify(points)
+            first, *later = batched(points, BURST, strict=False)
+            self._detector.verify(first)
+            for number, burst in enumerate(later, 1):
+                self._timers.start(number * SWEEP * BURST / AT_ONCE, self._detector.verify, burst)
             self.sweep_soon()
             self._probes.sweep()
         if self._claimed_at:  # a duplicate that outlasts the peer's claim is no leftover

@@ -30,6 +30,7 @@ class Verifier:
 
     :param configured: returns a data point's members, and its config with an interface.
     :param send: sends a message to a peer.
+    :param assisted: called with the interface on which a peer's link watch has asked for help.
     """
 
     def __init__(
@@ -38,11 +39,13 @@ class Verifier:
         view: ViewHolder,
         configured: Callable[[str, str], tuple[tuple[str, ...], str]],
         send: Callable[[str, ProbeReport], None],
+        assisted: Callable[[str], None] = lambda interface: None,
     ) -> None:
         self._kernel = kernel
         self._view = view
         self._configured = configured
         self._send = send
+        self._assisted = assisted
 
     def requested(self, owner: str, request: ProbeRequest) -> None:
         """Probe, and send the report; send nothing if this node cannot probe."""
@@ -57,6 +60,8 @@ class Verifier:
             return
         if (sources := self._sources(interface, request)) is None:
             return
+        if not self._is_about_vips(request):
+            self._assisted(interface)
         vips = self._affordable(interface, request)
         if vips < 1:
             return
@@ -83,9 +88,13 @@ class Verifier:
     def _affordable(self, interface: str, request: ProbeRequest) -> int:
         """Return for how many of a request's VIPs the budget suffices, beside its control."""
         room = self._kernel.budget.room(interface)
-        if str(ip_address(request.vips[0])) in self._view.current.cluster_vips:
+        if self._is_about_vips(request):
             room -= RESERVE
         return min(len(request.vips), room - 1 if request.control else room)
+
+    def _is_about_vips(self, request: ProbeRequest) -> bool:
+        """Return whether a request is from the peer probes, and not from the link watch."""
+        return str(ip_address(request.vips[0])) in self._view.current.cluster_vips
 
     def _no_reply(self, ip: str, link: Link) -> bytes:
         """Return what to report for an IP that has not replied: `UNHEARD` or, if certain, b"".

@@ -156,7 +156,6 @@ class SecondPath:
 
     def tcp_obstacle(self, peers: Collection[str]) -> str | None:
         """Return the failure of the first path as the reason why TCP fails, if it affects any."""
-        heard = (self.peers[peer] for peer in peers if peer in self.peers)
-        if any(paths.detoured_since < math.inf for paths in heard):
+        if not self.lost.isdisjoint(peers):
             return f"{self.network} has failed between the nodes, and TCP has no second path"
         return None

@@ -153,9 +153,11 @@ class ExclusionCause(enum.IntEnum):
         A host setting seldom affects all VIPs and clients, and is often the same on all nodes. Such
         a node must still take over from one that has failed, and must not count as unhealthy for
         the setting `all_unfit`. Every version treats a drained node in that way, so it advertises
-        DRAINED. Its penalty ranks it behind the nodes that really are drained.
+        DRAINED. Its penalty ranks it behind the nodes that really are drained. A stranded
+        node likewise still serves its clients, and must keep doing so if no other node can.
         """
-        return _State.DRAINED if self is ExclusionCause.SETTING else self.state
+        is_last_resort = self in (ExclusionCause.SETTING, ExclusionCause.STRANDED)
+        return _State.DRAINED if is_last_resort else self.state
 
     @property
     def precedence(self) -> tuple[EligibilityState, bool, int]:
@@ -234,7 +236,16 @@ def displayed_state(record: Record | None, system: str) -> EligibilityState:
     """Return the state that operators are shown; see `ExclusionCause.advertised`."""
     if is_excluded_by_setting(record, system):
         return ExclusionCause.SETTING.state
-    return eligibility_state(record, system)
+    return _state_of_cause(record, system)
+
+
+def _state_of_cause(record: Record | None, system: str) -> EligibilityState:
+    """Return the advertised state, or the true one of a stranded member."""
+    state = eligibility_state(record, system)
+    if record is None or state is not EligibilityState.DRAINED:
+        return state
+    cause = exclusion_cause(record, system)
+    return cause.state if cause is ExclusionCause.STRANDED else state
 
 
 def state_name(state: EligibilityState, cause: ExclusionCause) -> str:
@@ -279,7 +290,7 @@ def setting_penalty(state: EligibilityState) -> int:
 
 def state_without_setting(record: Record | None, system: str) -> EligibilityState:
     """Return the state that a member would have without a host setting."""
-    state = eligibility_state(record, system)
+    state = _state_of_cause(record, system)
     if state is EligibilityState.DRAINED and is_excluded_by_setting(record, system):
         steps = penalties(record).get(system, 0) // SETTING_PENALTY
         if steps:  # the inverse of `setting_penalty`

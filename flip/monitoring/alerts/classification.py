@@ -119,6 +119,8 @@ class ProblemClassifier:
         code = alarm.code
         category = code.traits.category
         problem = AlertProblem(alarm, Key.of(alarm), self._patience(alarm))
+        if alarm.origin is not None and code is AlarmCode.LINK_CUT:
+            return  # `failed_services` has it, under the key that the peer itself uses
         if alarm.origin is not None:
             yield self._of_peer(problem, alarm.origin)
         elif category is Category.ABSENCE or code is AlarmCode.NODE_CONFIRMED_DOWN:

@@ -14,7 +14,7 @@ from flip.monitoring.parts import NodeParts
 
 def second_path(node: NodeParts, peer: str) -> SecondPathStatus | None:
     """Return the state of the second path to a peer, or None if this node has none."""
-    state = None if node.addresses is None else node.addresses.networks.gossip.state(peer)
+    state = None if node.addresses is None else node.addresses.networks.second_path(peer)
     if state is None:
         return None
     return {"interface": state.interface, "works": state.works, "needed": state.is_needed}

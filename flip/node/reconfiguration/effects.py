@@ -259,13 +259,14 @@ def stragglers(
 ) -> Iterator[str]:
     """Yield the reason why `running` nodes may miss the change, and so acquire nothing (R7).
 
-    If most voters are silent, the commit itself fails, with a diagnosis for each of them.
+    If most voters are silent, the commit itself fails, with a diagnosis for each of them. A
+    failed network is named in any case, because a preview does not get that far.
 
     :param voters: the number of members that vote on the change.
     """
     silent = [id for id in running if id not in answered]
-    if silent and len(answered) >= majority(voters):
-        obstacle = path.tcp_obstacle(silent)
+    obstacle = path.tcp_obstacle(silent)
+    if obstacle or (silent and len(answered) >= majority(voters)):
         advice = f"Use a node that reaches all others, and check {CHECK_TCP}"
         yield (
             f"servers: no answer over TCP from {few(silent, LISTED)}; a running node that misses a"

@@ -486,6 +486,10 @@ class CombinationTests(TwoNetworksCase):
         self.assert_busiest_second(LIMIT + 1, since=began)  # the owner's sweep for duplicates
 
     def test_two_of_three_are_cut_off(self):
-        self.begin()
-        self.set_ports(LINK, "n0", "n1")
-        self.await_owner("n2", 3.5)  # n2 lacks the budget to answer both at once
+        for seed, lead in enumerate((0, 0.1, 0.2)):
+            world = self.begin(seed=seed)
+            self.set_ports(LINK, "n0")
+            world.run(lead)
+            self.set_ports(LINK, "n1")
+            self.await_owner("n2", FAILOVER + 0.3)
+            assert_that(self.moves, equal_to([("n0", "ip", "releases"), ("n2", "ip", "acquires")]))

@@ -18,6 +18,7 @@ from flip.addresses.networks import gossip_network
 from flip.cluster.consensus.bootstrap import firewalled
 from flip.simulation.lans import CLUSTER
 from flip.simulation.network import Network
+from tests.simulated.scenarios.case import CHECK
 from tests.simulated.scenarios.two_networks_case import (
     GATEWAY,
     LINK,
@@ -84,11 +85,14 @@ class FailedLanTests(TwoNetworksCase):
         world.run(3)
         membership = world["n0"].running_node.parts.membership
         membership.sync.begin("n1")
-        world.run_until(lambda: membership.sync.errors, 15)
+        world.run_until(lambda: membership.sync.errors, 0.1)
         for reason in (membership.sync.errors["n1"], firewalled(membership, ["n1"])["n1"]):
             assert_that(reason, contains_string("10.0.0.0/16"))
             assert_that(reason, not_(contains_string("firewall")))
         self.assert_codes("network-failed")
+        self.set_ports(CLUSTER, dead=False)
+        world.run(2)
+        self.assert_codes()
 
     def test_copies_are_not_counted_as_replays(self):
         world = self.begin()
@@ -181,11 +185,14 @@ class StrandedTests(TwoNetworksCase):
         world.run_until(lambda: world["n0"].beliefs.is_stranded or self.owners() == ["n0"], 3)
         assert_that(self.owners(), equal_to(["n0"]))
 
-    def test_drained_node_ranks_before_a_stranded_one(self):
-        self.strand_owner()
-        self.inject("drain n2")
-        self.world["n1"].reboot()
-        self.await_owner("n2", 4)
+    def test_stranded_node_keeps_what_only_it_can_serve(self):
+        world = self.prepare(described(check=CHECK, all_unfit="release"))
+        for id in ("n1", "n2"):
+            world[id].faults.checks.fails.add("ip")
+        self.start()
+        self.set_ports(CLUSTER, "n0")
+        self.assert_still(6)
+        assert_that(self.troubles("n0"), has_entry("not-eligible", contains_string(CLUSTER)))
 
     def test_exclusion_ends_when_a_change_removes_the_second_path(self):
         self.strand_owner()
@@ -242,6 +249,12 @@ class StatusTests(TwoNetworksCase):
         self.prepare(description).start()
         self.world.run(1)
         assert_that(self.status("n0")["members"]["n1"], not_(has_key("second_path")))
+
+    def test_path_over_a_silent_link_does_not_work(self):
+        world = self.begin()
+        self.set_ports(LINK)
+        world.run(5)
+        assert_that(self.path("n0", "n1"), has_entries(works=False))
 
     def test_healthy_cluster_sends_no_copies(self):
         world = self.begin()
