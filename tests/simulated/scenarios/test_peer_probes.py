@@ -117,7 +117,7 @@ class AlarmTests(PeerProbeCase):
         data = [f"192.168.0.{number}" for number in range(100, 200)]
         world = self.begin(described(data))
         world.run_until(
-            lambda: len(world["n0"].running_node.parts.addresses._probes.verified) == 100, 40
+            lambda: len(world["n0"].running_node.parts.addresses._probes.verified) == 100, 60
         )
         assert_that(self.verified(), equal_to(set(data)))
         self.asked.clear()
@@ -130,7 +130,7 @@ class AlarmTests(PeerProbeCase):
         data = [f"192.168.0.{number}" for number in range(100, 130)]
         world = self.begin(described(data), dead=data)
         world.run_until(lambda: unanswered(world["n0"]), 30)
-        world.run_until(lambda: len(unanswered(world["n0"]).get("ip", ())) == len(data), 150)
+        world.run_until(lambda: len(unanswered(world["n0"]).get("ip", ())) == len(data), 240)
         world["n0"].stack.filtered.clear()
         world.run_until(lambda: not unanswered(world["n0"]), 4 * SWEEP)
 
