@@ -131,8 +131,17 @@ class _Verdicts(Invariant):
                 is_stalled = machine.node is not None and not machine.running
                 if is_unreliable:
                     self._suspect_at[port] = now + self.world.network.latency.longest
-                elif not self.world.lans.works(*port) or (has_evidence and is_stalled):
+                elif self._is_broken(*port) or (has_evidence and is_stalled):
                     self._suspect_at[port] = max(now, self._suspect_at.get(port, now))
+
+    def _is_broken(self, host: str, interface: str) -> bool:
+        """Return whether a port fails, or is partitioned from all others on the cluster's LAN."""
+        lans = self.world.lans
+        if interface != CLUSTER or not lans.works(host, interface):
+            return not lans.works(host, interface)
+        others = {machine.address for machine in self.world.machines.values()} - {host}
+        working = [other for other in others if lans.works(other, CLUSTER)]
+        return bool(working) and not any(self.world.network.mutual(host, peer) for peer in working)
 
     def _check_new(self, machine: Machine) -> None:
         if machine.leaving:

@@ -31,6 +31,10 @@ class _Outage(NamedTuple):
     end: float
 
 
+def _is_unhealthy(machine: Machine, system: str) -> bool:
+    return true_health(machine, system)[0].unhealthy or has_dead_port(machine, system)
+
+
 class OutagesReported(Invariant):
     """No `taken` event gives a figure below the true outage; it may give none.
 
@@ -71,6 +75,12 @@ class OutagesReported(Invariant):
         for name in filter(self.truth.is_system_unreliable, self.world.base.systems):
             self._last_unreliable[name] = self.truth.arrived
 
+    def reconfigured(self, machine: Machine) -> None:
+        """Forget a dead port from which a change takes the VIPs away."""
+        for system in machine.config.me.systems:
+            if self.world.network.lans is not None and not _is_unhealthy(machine, system):
+                self._unhealthy_since.pop((machine.id, system), None)
+
     def stepped(self, now: float) -> None:
         """Record since when each machine is truly unhealthy."""
         if not self._faults_changed:
@@ -80,7 +90,7 @@ class OutagesReported(Invariant):
             (machine.id, system): self._unhealthy_since.get((machine.id, system), now)
             for machine in self.world.machines.values()
             for system in machine.config.me.systems
-            if true_health(machine, system)[0].unhealthy or has_dead_port(machine, system)
+            if _is_unhealthy(machine, system)
         }
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
