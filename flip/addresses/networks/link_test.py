@@ -23,6 +23,7 @@ from flip.kernel.interface import Address, Kernel, Neighbour
 from flip.kernel.netlink.rtnetlink import pack
 
 PEERS = 3  # the most that are asked in one round, and that are listed as neighbours
+SPARE = 5  # frames that a second request leaves, or one announcement would delay the verdict
 RELIST = 5.0  # seconds after which a link without a reply gets a new list of neighbours
 
 _log = Logger()
@@ -108,7 +109,8 @@ class LinkTest:
         if not room:
             return
         self.asked_at = self._clock.seconds()
-        sent = [self._ask(neighbour) for neighbour in requests[:room]]
+        affordable = requests if room > SPARE else requests[:1]
+        sent = [self._ask(neighbour) for neighbour in affordable]
         self._is_turn_open = self.can_send = any(sent) or not requests
 
     def _ask(self, neighbour: Neighbour) -> bool:

@@ -28,7 +28,7 @@ from flip.kernel.interface import Neighbour
 from flip.process.memories import Memory
 from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
 
-SHORTEST_STEP = 0.25  # seconds; a search then needs 8 of the budget's 10 frames per second
+SHORTEST_STEP = 0.25  # seconds; the turns of a port then need 4 of its 10 frames per second
 SILENT_STEPS = 4  # from one turn of a silent link to the next
 POLL = 0.01  # seconds between two looks for the reply of an awaited link
 WARN_AFTER = 10.0  # seconds for which a link that has worked may be silent without a proof

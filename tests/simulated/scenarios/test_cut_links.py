@@ -409,6 +409,13 @@ class BudgetTests(TwoNetworksCase):
         self.set_ports(other, "n0")
         self.await_owner("n1", 4, other)
 
+    def test_search_leaves_room_for_an_announcement(self):
+        world = self.begin()
+        self.set_ports(LINK, "n0")
+        world.run(1.05)
+        world["n0"].running_node.parts.addresses._kernel.budget.count(LINK, 3)
+        self.await_owner("n1", FAILOVER - 1.05)
+
     def test_request_that_waits_for_the_budget_is_no_miss(self):
         world = self.begin()
         self.set_ports(LINK, "n0")

@@ -124,7 +124,7 @@ class AlarmTests(PeerProbeCase):
         world["n0"].stack.filtered.add(data[-1])
         world.run(4 * SWEEP)
         assert_that(len(self.asked), less_than_or_equal_to(4 * (AT_ONCE + 5)))
-        world.run_until(lambda: unanswered(world["n0"]), 45)
+        world.run_until(lambda: unanswered(world["n0"]), 60)
 
     def test_many_unanswered_vips_clear_together(self):
         data = [f"192.168.0.{number}" for number in range(100, 130)]
