@@ -256,9 +256,9 @@ class SilenceTests(PairCase):
         world.foreign_hosts.update(dict.fromkeys(VIPS, world[OWNER].stack.mac_of(FOUR)))
         send_frame = world.network.send_frame
 
-        def repeat(source, target, arrive):
-            send_frame(source, target, arrive)
-            world.network.schedule(0.1, lambda: repeat(source, target, arrive))
+        def repeat(interface, source, target, arrive):
+            send_frame(interface, source, target, arrive)
+            world.network.schedule(0.1, lambda: repeat(interface, source, target, arrive))
 
         with patch.object(world.network, "send_frame", repeat):
             world.run(0.3)
@@ -296,7 +296,7 @@ class SilenceTests(PairCase):
         world.run(0.01)
         with patch.object(world.network, "send_frame", wraps=world.network.send_frame) as sent:
             world.run(0.4)
-        senders = {call.args[0] for call in sent.call_args_list}
+        senders = {call.args[1] for call in sent.call_args_list}
         assert_that(senders, equal_to({world[STANDBY].address}))
 
     def test_one_silent_vip_moves_alone(self):
@@ -335,7 +335,11 @@ class NeverBothTests(PairCase):
         world.run(10)
         queued = {world[id].address: [] for id in world.machines}
         to_owner, to_standby = queued.values()
-        self.patch(world.network, "send_frame", lambda _, to, arrive: queued[to].append(arrive))
+        self.patch(
+            world.network,
+            "send_frame",
+            lambda _link, _source, to, arrive: queued[to].append(arrive),
+        )
         self.patch(OwnerRank, "beats", lambda *_: False)
         cut_all(world)
         self.await_holdings(world, {OWNER: {FOUR}, STANDBY: {FOUR}})
@@ -376,7 +380,7 @@ class NeverBothTests(PairCase):
         loss = rng.uniform(0, 0.7)
         delay = rng.choice([0.001, 0.1, 0.5, 1.0])
 
-        def send_frame(source, target, arrive):
+        def send_frame(interface, source, target, arrive):
             for _ in range(rng.choice((1, 1, 2))):
                 if rng.random() >= loss:
                     world.network.schedule(rng.uniform(0, delay), arrive)

@@ -10,7 +10,7 @@ UNKNOWN = ExclusionCause.UNCHECKED.message
 
 
 def exclude(eligibility, message, seconds, systems=(), state=EligibilityState.UNFIT):
-    causes = [cause for cause in ExclusionCause if cause.state is state]
+    causes = [cause for cause in ExclusionCause if cause.state is cause.advertised is state]
     if same := [cause for cause in causes if cause.message == message]:
         eligibility.add(same[0], systems, seconds=seconds)
     else:
