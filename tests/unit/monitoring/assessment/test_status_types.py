@@ -17,6 +17,7 @@ from flip.errors import OldNode, UnknownAnswer
 from flip.monitoring.assessment import status_types
 from flip.monitoring.assessment.status_types import NodeStatus, WhereAnswer, read
 from flip.monitoring.reports.ownership import where
+from tests.simulated.scenarios import two_networks_case
 from tests.simulated.scenarios.case import ADDRESSES, CHECK, TWO, system
 from tests.simulated.scenarios.draining_case import DrainingCase
 from tests.support.marks import first_tier, slow
@@ -86,8 +87,8 @@ def check_fields(value: Any, declared: Any) -> set[type]:
         return set()
     if is_typeddict(declared):
         fields = get_type_hints(declared)
-        if "connection_draining" not in value:  # the only field that depends on a setting
-            fields.pop("connection_draining", None)
+        for name in {"connection_draining", "second_path"} - value.keys():  # not in every set-up
+            fields.pop(name, None)
         assert_that(list(value), equal_to(list(fields)), declared.__name__)
         return {declared}.union(*(check_fields(value[name], fields[name]) for name in fields))
     origin, arguments = get_origin(declared), get_args(declared)
@@ -125,5 +126,10 @@ class DeclarationTests(DrainingCase):
             status = ask(self.world, id)
             seen |= check_fields(status, NodeStatus)
             assert_that(read(status), equal_to(status))
+        self.world = self.cluster(two_networks_case.described())
+        self.world.separate_networks({two_networks_case.LINK: True})
+        self.world.start()
+        self.world.run(1)
+        seen |= check_fields(ask(self.world, "n0"), NodeStatus)
         declared = {one for one in vars(status_types).values() if is_typeddict(one)}
         assert_that(declared - seen, equal_to(set()))
