@@ -37,15 +37,16 @@ from flip.addresses.neighbours.unmanaged import UnmanagedAddressCheck
 from flip.addresses.neighbours.virtual_macs import VirtualMacRefresh
 from flip.addresses.networks.gossip_network import Partners
 from flip.addresses.networks.link_test import Surroundings
-from flip.addresses.networks.link_watch import SilentLink
+from flip.addresses.networks.link_verdicts import SilentLink
 from flip.addresses.networks.service import Networks
 from flip.addresses.networks.unwatched import unwatched_losses
 from flip.addresses.peers.duplicates import DuplicateWatch
 from flip.addresses.peers.owner_proofs import OwnerProofs
 from flip.addresses.peers.peer_probes import PeerProbes
 from flip.addresses.peers.yielding import Yielding
-from flip.addresses.vips.detection import DetectionReport, InterfaceDetector
-from flip.addresses.vips.managed import Assignment, ManagedAddresses, ManagedPoint, assignment
+from flip.addresses.point_adapters import AnnouncedPoints, ReconcilerPoints
+from flip.addresses.vips.detection import DetectionReport
+from flip.addresses.vips.managed import ManagedPoint
 from flip.addresses.vips.view import ViewHolder
 from flip.base.alarms import AlarmCode
 from flip.base.boot_records import BootRecord, MemoryRecord
@@ -142,7 +143,7 @@ class AddressService:
         self._view = view = ViewHolder(config, systems)
         self._left_muted: MutedVips | None = None
         self._permanent_prefixes: set[Address] = set()  # found at the start
-        self._wanted = wanted = _WantedPoints(reconciler, host.detector)
+        self._wanted = wanted = ReconcilerPoints(reconciler, host.detector)
 
         # Announcements, which all pass the gate.
         has_quorum = reconciler.readiness.check_quorum
@@ -212,7 +213,7 @@ class AddressService:
 
         # Other hosts that have, or probe, the same VIPs.
         self._lease_wait = LeaseWait(config, clock, roster, systems, wanted.mark_all)
-        held = _HeldPoints(managed, announcer)
+        held = AnnouncedPoints(managed, announcer)
         self._conflicts = ConflictDetector(
             clock, gate, roster, systems, wanted=wanted, held=held, events=events
         )
@@ -436,7 +437,7 @@ class AddressService:
     def silent_links(self) -> list[SilentLink]:
         """Return the links without neighbours, and the unwatched ones that have lost held VIPs."""
         return [
-            *self.networks.watch.silent,
+            *self.networks.verdicts.silent,
             *unwatched_losses(self._kernel, self._view, self._managed),
         ]
 
@@ -600,49 +601,6 @@ class AddressService:
     def _has_one_owner(self, point: Point) -> bool:
         system, _ = point
         return system in self._view.current.single_owner
-
-
-class _WantedPoints(NamedTuple):
-    """The reconciler as a `flip.addresses.neighbours.conflicts.WantedPoints`."""
-
-    reconciler: Reconciler
-    detector: InterfaceDetector
-
-    def inherited(self, system: str, member: str) -> Iterable[str]:
-        return self.reconciler.systems[system].placement.inherited(member)
-
-    def pending(self, system: str, datum: str) -> bool:
-        yielded = (system, datum) in self.reconciler.cluster_view.yielded
-        return not yielded and self.reconciler.systems[system].pending(datum)
-
-    def configured(self, system: str, datum: str) -> tuple[tuple[str, ...], str]:
-        members, config = self.reconciler.systems[system].configured(datum)
-        return self.detector.completed((system, datum), members, config)
-
-    def assignment(self, point: Point) -> Assignment:
-        return assignment(*self.configured(*point))
-
-    def mark(self, system: str, datum: str) -> None:
-        self.reconciler.systems[system].mark((datum,))
-
-    def mark_all(self, system: str) -> None:
-        self.reconciler.systems[system].mark_all()
-
-
-class _HeldPoints(NamedTuple):
-    """A `flip.addresses.neighbours.conflicts.HeldPoints`."""
-
-    managed: ManagedAddresses
-    announcer: Announcer
-
-    def holds(self, point: Point) -> bool:
-        return point in self.managed
-
-    def remind(self, point: Point) -> None:
-        self.announcer.remind(self.managed[point].assignment.addresses)
-
-    def reclaim(self, point: Point) -> None:
-        self.announcer.announce([self.managed[point]])
 
 
 class _IsolatedLog(NamedTuple):

@@ -16,7 +16,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 
-from flip.addresses.networks import link_watch
+from flip.addresses.networks import link_verdicts
 from flip.base.alarms import AlarmCode
 from flip.base.points import Point
 from flip.cloud.system import SUBJECT
@@ -348,16 +348,16 @@ class Beliefs:
     def links_excluded_as(self, cause: ExclusionCause) -> set[tuple[str, str]]:
         """Return each system and interface for which the link watch has imposed a cause."""
         return {
-            (exclusion.system, exclusion.subject.removeprefix(link_watch.SUBJECT))
+            (exclusion.system, exclusion.subject.removeprefix(link_verdicts.SUBJECT))
             for exclusion in self._parts.reconciler.eligibility.exclusions
-            if exclusion.cause is cause and exclusion.subject.startswith(link_watch.SUBJECT)
+            if exclusion.cause is cause and exclusion.subject.startswith(link_verdicts.SUBJECT)
         }
 
     def state_without_link_watch(self, system: str) -> EligibilityState | None:
         """Return the state that the other exclusions impose; None if the link watch has none."""
         exclusions = self._parts.reconciler.eligibility.exclusions
         present = [exclusion for exclusion in exclusions if exclusion.system == system]
-        others = [other for other in present if not other.subject.startswith(link_watch.SUBJECT)]
+        others = [other for other in present if not other.subject.startswith(link_verdicts.SUBJECT)]
         if others == present:
             return None
         return max((other.cause.state for other in others), default=EligibilityState.FIT)

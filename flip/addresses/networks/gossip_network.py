@@ -5,7 +5,7 @@ behind the failed network, however. A node that alone has lost it is *stranded*,
 resources over. Like a cut from a VIP's link, that needs evidence from both sides:
 
 - A peer names the node in its record once the first path between the two is broken, and it has
-  since heard a third node or a witness on that network for a whole `ping_timeout`.
+  since reached a third node or a witness on that network for a whole `ping_timeout`.
 - The node itself has no partner left there.
 """
 
@@ -19,7 +19,8 @@ from msgspec import field
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.neighbours.conflicts import ConditionLog
-from flip.addresses.networks.link_watch import SUBJECT, step_length
+from flip.addresses.networks.link_test import step_length
+from flip.addresses.networks.link_verdicts import SUBJECT
 from flip.addresses.peers.peer_probes import running
 from flip.addresses.vips.view import ViewHolder
 from flip.cluster.membership.datagram import GossipProtocol
@@ -63,7 +64,7 @@ class PathState(NamedTuple):
 class GossipNetworkMemory(Memory, frozen=True):
     """The failures of the cluster's network.
 
-    :ivar detoured: by peer, since when and until when it was heard on the second path only.
+    :ivar detoured: by peer, the first and last time at which only the second path has worked.
     :ivar exclusion: the message, if this node is stranded.
     """
 
@@ -75,7 +76,7 @@ class GossipNetworkMemory(Memory, frozen=True):
 class GossipNetwork:
     """Keeps `GossipProtocol.second_path` up to date, and makes a stranded node ineligible.
 
-    :param held_systems: see `LinkWatch`.
+    :param held_systems: see `LinkVerdicts`.
     :param changed: called when `SecondPath.lost` or `stranded_peers` has changed.
     :ivar stranded_peers: those that this node names in its record.
     """
@@ -138,15 +139,15 @@ class GossipNetwork:
         """
         if not self._path.detours or not calls_stranded(change.record, self._roster.me):
             return
-        is_heard = any(paths.heard_first > -math.inf for paths in self._path.peers.values())
-        if is_heard or self._exclusion is not None:
+        has_contact = any(paths.heard_first > -math.inf for paths in self._path.peers.values())
+        if has_contact or self._exclusion is not None:
             return
         if systems := sorted({*self._view.current.config.me.systems} - self._held_systems()):
             self._eligibility.add(
                 ExclusionCause.UNCHECKED,
                 systems,
                 SUBJECT + "the cluster's network",
-                message=f"no peer has been heard on {self._path.network} yet",
+                message=f"no peer has answered on {self._path.network} yet",
                 seconds=2 * step_length(self._view.current.config),
             )
 
@@ -157,9 +158,9 @@ class GossipNetwork:
         doubted = broken | {id for id in peers if self._path.peers[id].detoured_since < math.inf}
         self._alone_since = {id: self._alone_since.get(id, self._clock.seconds()) for id in doubted}
         if doubted or self.stranded_peers or self._path.lost or self._exclusion:
-            heard = max(self._heard_on_network(broken), default=-math.inf)
-            self._publish(lost, self._find_stranded_peers(peers, broken, heard))
-            self._judge_this_node(peers, heard)
+            last_contact = max(self._contacts(broken), default=-math.inf)
+            self._publish(lost, self._find_stranded_peers(peers, broken, last_contact))
+            self._judge_this_node(peers, last_contact)
 
     def state(self, peer: str) -> PathState | None:
         """Return the state of the second path to a peer, or None if this node has none."""
@@ -217,8 +218,8 @@ class GossipNetwork:
         paths = self._path.peers[peer]
         return paths.heard_second - paths.detoured_since >= self._view.current.config.ping_timeout
 
-    def _heard_on_network(self, broken: frozenset[str]) -> Iterator[float]:
-        """Yield when each peer and witness was last heard that this node reaches on its network."""
+    def _contacts(self, broken: frozenset[str]) -> Iterator[float]:
+        """Yield the time of the last contact with each peer and witness on this network."""
         for peer, paths in self._path.peers.items():
             if peer not in broken and not self._partners.is_cut(peer):
                 yield paths.heard_first
@@ -232,14 +233,14 @@ class GossipNetwork:
         return self._clock.seconds() - time <= config.ping_timeout + config.gossip_interval
 
     def _find_stranded_peers(
-        self, peers: Sequence[str], broken: frozenset[str], heard: float
+        self, peers: Sequence[str], broken: frozenset[str], last_contact: float
     ) -> frozenset[str]:
         """Return the peers to name. One that has stopped stays named, for its next start."""
-        if not self._is_recent(heard):
+        if not self._is_recent(last_contact):
             self._alone_since.clear()
             return frozenset()
         timeout = self._view.current.config.ping_timeout
-        found = {peer for peer in broken if heard - self._alone_since[peer] >= timeout}
+        found = {peer for peer in broken if last_contact - self._alone_since[peer] >= timeout}
         kept = {
             peer
             for peer in self.stranded_peers.intersection(self._roster.others)
@@ -253,11 +254,11 @@ class GossipNetwork:
             self.stranded_peers = stranded
             self._changed()
 
-    def _judge_this_node(self, peers: Sequence[str], heard: float) -> None:
+    def _judge_this_node(self, peers: Sequence[str], last_contact: float) -> None:
         """Exclude this node if it is stranded; only a partner on the network ends that."""
         me = self._roster.me
         accusers = [id for id in peers if calls_stranded(self._roster[id].record, me)]
-        if self._is_recent(heard):
+        if self._is_recent(last_contact):
             if self._exclusion is not None:
                 self._events.note("link", f"this node reaches {self._path.network} again")
             self._set_exclusion(None)

@@ -16,17 +16,25 @@ from flip.addresses.peers.peer_probes import running
 from flip.addresses.peers.resolution import UNHEARD, control_for, source_for
 from flip.addresses.vips.view import ViewHolder
 from flip.base.log import Logger
+from flip.cluster.membership.probe import TRIES
 from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.messages import ProbeReport, ProbeRequest
+from flip.config import Config
 from flip.errors import AddressError
 from flip.kernel.interface import Address, Kernel, Neighbour
 from flip.kernel.netlink.rtnetlink import pack
 
+SHORTEST_STEP = 0.25  # seconds; the turns of a port then need 4 of its 10 frames per second
 PEERS = 3  # the most that are asked in one round, and that are listed as neighbours
 SPARE = 5  # frames that a second request leaves, or one announcement would delay the verdict
 RELIST = 5.0  # seconds after which a link without a reply gets a new list of neighbours
 
 _log = Logger()
+
+
+def step_length(config: Config) -> float:
+    """Return the seconds between two steps; `TRIES` of them make a link count as cut."""
+    return max(SHORTEST_STEP, config.ping_timeout / TRIES)
 
 
 class Surroundings(NamedTuple):

@@ -1,4 +1,4 @@
-"""Makes this node ineligible while it is cut off from a VIP's link that still has a carrier.
+"""Finds out whether this node is cut off from a VIP's link that still has a carrier.
 
 Gossip shows such a cut only for its own link. This *link watch* has a `LinkTest` for each link. In
 each step, it gives a turn to one link of each physical port: to one that is being searched, or else
@@ -8,48 +8,25 @@ to the one that has waited longest. So a port carries the same traffic with any 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
-from flip.addresses.neighbours.conflicts import ConditionLog
 from flip.addresses.networks.link_evidence import ROUND_TURNS, SEARCH_TURNS, LinkStage
-from flip.addresses.networks.link_test import LinkTest, Surroundings
+from flip.addresses.networks.link_test import LinkTest, Surroundings, step_length
+from flip.addresses.networks.link_verdicts import LinkVerdicts
 from flip.addresses.networks.vip_links import VipLink
 from flip.addresses.peers.verifier import own_addresses
-from flip.base.points import Point
 from flip.base.timers import Timers
 from flip.cluster.membership.probe import TRIES
-from flip.cluster.wire.eligibility import ExclusionCause
 from flip.cluster.wire.messages import ProbeReport
-from flip.config import Config
 from flip.kernel.arp_ndp.budget import WINDOW, port_of
 from flip.kernel.interface import Neighbour
 from flip.process.memories import Memory
-from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
+from flip.reconciler.candidacy.eligibility import Exclusion
 
-SHORTEST_STEP = 0.25  # seconds; the turns of a port then need 4 of its 10 frames per second
 SILENT_STEPS = 4  # from one turn of a silent link to the next
 POLL = 0.01  # seconds between two looks for the reply of an awaited link
-WARN_AFTER = 10.0  # seconds for which a link that has worked may be silent without a proof
-SUBJECT = "neighbours on "  # precedes the interface in an exclusion; `LinkMonitor` omits it
-
-
-def step_length(config: Config) -> float:
-    """Return the seconds between two steps; `TRIES` of them make a link count as cut."""
-    return max(SHORTEST_STEP, config.ping_timeout / TRIES)
-
-
-class SilentLink(NamedTuple):
-    """A link on which this host reaches no neighbour, as it affects one system.
-
-    :ivar point: a data point of that system on the link.
-    :ivar is_cut: whether a peer has proved that the fault is this host's.
-    """
-
-    point: Point
-    message: str
-    is_cut: bool
 
 
 class _RememberedLink(NamedTuple):
@@ -73,46 +50,26 @@ class LinkWatchMemory(Memory, frozen=True):
 
 
 class LinkWatch:
-    """Schedules the tests of the links, and derives this node's eligibility from them.
+    """Schedules the tests of the links, and passes their results to `verdicts`.
 
-    :param held_systems: returns the systems of which this node holds a VIP.
-    :param recovered: called with a system whose link answers again, so that failures during the
-        outage no longer count.
     :param announce: announces the held VIPs of an interface.
-    :param changed: called when `silent` has changed.
-    :ivar silent: the findings that need an operator.
     """
 
     def __init__(
-        self,
-        surroundings: Surroundings,
-        eligibility: Eligibility,
-        *,
-        held_systems: Callable[[], Set[str]],
-        recovered: Callable[[str], None],
-        announce: Callable[[str], None],
-        events: ConditionLog,
-        changed: Callable[[], None],
+        self, surroundings: Surroundings, verdicts: LinkVerdicts, announce: Callable[[str], None]
     ) -> None:
-        self.silent: list[SilentLink] = []
         self.tests: dict[str, LinkTest] = {}  # by interface
         self._surroundings = surroundings
         self._clock = surroundings.clock
         self._kernel = surroundings.kernel
         self._view = surroundings.view
-        self._eligibility = eligibility
-        eligibility.silent_for = self._silent_for
-        self._held_systems = held_systems
-        self._recovered = recovered
+        self._verdicts = verdicts
         self._announce = announce
         self._acquired_at = -math.inf
         self._resting_until = -math.inf  # only searches have turns until then
-        self._events = events
-        self._changed = changed
         self._timers = Timers(self._clock)
         self._has_links = False  # whether `watch` has been called
         self._ports: list[list[LinkTest]] = []  # the tests that share a physical port
-        self._exclusions: dict[Exclusion, str] = {}
         self._remembered: dict[str, _RememberedLink] = {}  # of the previous run, until `watch`
 
     def watch(self, links: Mapping[str, VipLink], *, awaits: bool = False) -> None:
@@ -145,8 +102,7 @@ class LinkWatch:
         if test is None:
             return
         self._collect()  # the replies so far are from before the loss of the carrier
-        lost = (Exclusion(name, ExclusionCause.LINK, interface) for name in test.vips.places)
-        self._restart(test, awaits=any(map(self._eligibility.exclusions.__contains__, lost)))
+        self._restart(test, awaits=self._verdicts.has_lost_carrier(test))
         self._conclude()
 
     def _restart(self, test: LinkTest, *, awaits: bool) -> None:
@@ -199,7 +155,7 @@ class LinkWatch:
     def memory(self) -> LinkWatchMemory:
         """Return the current state."""
         links = {name: _remembered(test) for name, test in self.tests.items()} | self._remembered
-        return LinkWatchMemory(tuple(links.values()), tuple(self._exclusions.items()))
+        return LinkWatchMemory(tuple(links.values()), tuple(self._verdicts.exclusions.items()))
 
     def resume(self, memory: LinkWatchMemory) -> None:
         """Stay excluded until a neighbour replies, or the VIPs would return to a dead link."""
@@ -208,8 +164,7 @@ class LinkWatch:
             self._apply_memory()
             self._conclude()
         else:  # the kernel has yet to list the links
-            systems = self._view.current.systems
-            self._exclude({key: text for key, text in memory.exclusions if key.system in systems})
+            self._verdicts.restore(memory.exclusions)
 
     def _apply_memory(self) -> None:
         for name in self._remembered.keys() & self.tests.keys():
@@ -254,87 +209,11 @@ class LinkWatch:
                 self.tests[interface].answered(list(on_link))
 
     def _conclude(self) -> None:
-        """Update the findings, and then the exclusions, which they explain to the peers."""
         now = self._clock.seconds()
-        exclusions: dict[Exclusion, str] = {}
-        silent: list[SilentLink] = []
         for test in self.tests.values():
             if test.awaited_until is not None and (not test.is_up or now >= test.awaited_until):
                 test.awaited_until = None
-            exclusions.update(self._exclusions_for(test, now))
-            silent += self._findings(test, now)
-        if silent != self.silent:
-            self.silent = silent
-            self._changed()
-        if exclusions != self._exclusions:
-            self._exclude(exclusions)
-
-    def _exclusions_for(self, test: LinkTest, now: float) -> Iterator[tuple[Exclusion, str]]:
-        """Yield the exclusions for a link; like a lost carrier, a cut counts after `fall_after`.
-
-        A standby also awaits a link that a peer has found cut once, or it would take over from an
-        owner that was cut off at the same moment. An owner awaits no link, because it could then
-        not even release to end a split brain.
-        """
-        is_in_doubt = test.is_awaited or test.evidence.is_doubted
-        if test.cut is None and not is_in_doubt:
-            return
-        subject = SUBJECT + test.interface
-        awaiting = test.vips.places.keys() - self._held_systems() if is_in_doubt else ()
-        for name in test.vips.places:
-            cut = Exclusion(name, ExclusionCause.LINK, subject)
-            delay = self._view.current.systems[name].fall_after(test.interface)
-            if test.cut and (cut in self._exclusions or now - test.reached_at >= delay):
-                yield cut, test.cut
-            elif name in awaiting:
-                message = f"no neighbour has answered on {test.interface} yet"
-                yield Exclusion(name, ExclusionCause.UNCHECKED, subject), message
-
-    def _findings(self, test: LinkTest, now: float) -> Iterator[SilentLink]:
-        """Yield the warnings about a link. Without a peer, its only neighbour may just be off."""
-        has_gone_silent = test.evidence.has_worked and now - test.reached_at >= WARN_AFTER
-        is_suspect = has_gone_silent and test.evidence.stage is not LinkStage.ANSWERING
-        if not (test.cut or (is_suspect and test.peers())) or not test.is_up:
-            return
-        view = self._view.current
-        message = test.cut or (
-            f"{view.config.id} no longer reaches any neighbour on {test.interface}, so its clients"
-            " may be cut off"
-        )
-        for name, place in test.vips.places.items():
-            point = name, view.systems[name].data[place]
-            yield SilentLink(point, message, is_cut=test.cut is not None)
-
-    def _exclude(self, exclusions: dict[Exclusion, str]) -> None:
-        """Replace the exclusions of the link watch."""
-        before = self._exclusions
-        self._exclusions = exclusions
-        with self._eligibility.batch():
-            for exclusion, message in exclusions.items():
-                if before.get(exclusion) != message:
-                    system, cause, subject = exclusion
-                    self._eligibility.add(cause, (system,), subject, message=message)
-        ended = [exclusion for exclusion in before if exclusion not in exclusions]
-        for system, cause, subject in ended:
-            self._eligibility.remove(cause, system, subject)
-        mended = [exclusion for exclusion in ended if exclusion.cause is ExclusionCause.LINK]
-        for subject in dict.fromkeys(exclusion.subject for exclusion in mended):
-            self._events.note("link", f"this node is no longer cut off from the {subject}")
-        for exclusion in mended:
-            if exclusion.system in self._view.current.systems:
-                self._recovered(exclusion.system)
-
-    def _silent_for(self, system: str) -> float | None:
-        """Return for how long a link of a system may have been cut; None if all answer."""
-        silent_since = [
-            test.reached_at
-            for test in self.tests.values()
-            if system in test.vips.places and (test.cut or (test.evidence.misses and test.peers()))
-        ]
-        if not silent_since:
-            return None
-        step = step_length(self._view.current.config)  # a reply is read that much later
-        return self._clock.seconds() - min(silent_since) + step
+        self._verdicts.update(self.tests.values())
 
 
 def _remembered(test: LinkTest) -> _RememberedLink:

@@ -12,8 +12,9 @@ from ipaddress import IPv4Interface, ip_interface
 from flip.addresses.neighbours.conflicts import ConditionLog
 from flip.addresses.networks.gossip_network import GossipNetwork, Partners, PathState
 from flip.addresses.networks.link_evidence import LinkStage
-from flip.addresses.networks.link_test import Surroundings
-from flip.addresses.networks.link_watch import LinkWatch, step_length
+from flip.addresses.networks.link_test import Surroundings, step_length
+from flip.addresses.networks.link_verdicts import LinkVerdicts
+from flip.addresses.networks.link_watch import LinkWatch
 from flip.addresses.networks.vip_links import VipLink, watched_links
 from flip.addresses.vips.view import AddressView
 from flip.base.timers import Timers
@@ -27,11 +28,12 @@ SILENCE = 4.0  # seconds; within these, a peer would have reported that it reach
 
 
 class Networks:
-    """A `flip.kernel.interface.AddressObserver` that owns the `watch` and the `gossip` network.
+    """A `flip.kernel.interface.AddressObserver` that owns `watch`, `verdicts` and `gossip`.
 
     The first `evaluate` starts it. It must observe the kernel before `LinkMonitor` does.
 
-    :param recovered: see `LinkWatch`, also for `announce` and `held_systems`.
+    :param recovered: see `LinkVerdicts`, also for `held_systems`.
+    :param announce: see `LinkWatch`.
     :param changed: called when the impairments of this node have changed.
     :ivar is_restart: whether this run continues one that was eligible, and so awaits no link.
     """
@@ -52,15 +54,16 @@ class Networks:
         clock, self._kernel, _, self._view, roster, _ = surroundings
         self._clock = clock
         self.is_restart = False
-        self.watch = LinkWatch(
-            surroundings,
+        self.verdicts = LinkVerdicts(
+            clock,
+            self._view,
             eligibility,
             held_systems=held_systems,
             recovered=recovered,
-            announce=announce,
             events=events,
             changed=changed,
         )
+        self.watch = LinkWatch(surroundings, self.verdicts, announce)
         self.gossip = GossipNetwork(
             clock,
             self._kernel,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.addresses.networks.link_watch import SilentLink
+from flip.addresses.networks.link_verdicts import SilentLink
 from flip.addresses.vips.managed import ManagedAddresses
 from flip.addresses.vips.view import ViewHolder
 from flip.kernel.interface import Kernel

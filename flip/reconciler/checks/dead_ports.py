@@ -1,4 +1,4 @@
-"""Notices at once that the service behind a local port has crashed for good, or was stopped.
+"""Notices at once that the service behind a local port has crashed permanently, or was stopped.
 
 The kernel names the control group of the port's listener, and systemd names that group's unit. A
 signal that the unit has failed only prompts a query, and the query only prompts a connection. If

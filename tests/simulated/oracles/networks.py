@@ -7,13 +7,14 @@ cut off from a VIP's link, or as stranded on the cluster's LAN.
 from __future__ import annotations
 
 import math
+from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from enum import StrEnum
 from itertools import combinations
 
 from flip.addresses.networks.link_evidence import SEARCH_TURNS, SILENT_ROUND_TURNS
-from flip.addresses.networks.link_test import PEERS
-from flip.addresses.networks.link_watch import SILENT_STEPS, step_length
+from flip.addresses.networks.link_test import PEERS, step_length
+from flip.addresses.networks.link_watch import SILENT_STEPS
 from flip.base.points import Point
 from flip.cluster.membership.detector import rotation
 from flip.cluster.membership.member import Change, State
@@ -52,7 +53,7 @@ class NetworkCoverage(StrEnum):
     DETOURED_TAKEOVER = "an acquisition by a node whose port on the cluster's LAN was broken"
 
 
-class _Verdicts(Invariant):
+class _Verdicts(Invariant, ABC):
     """The common part of `CutsJudged` and `StrandingJudged`.
 
     A verdict may begin only if the node's port has been broken, or packets lost or late, within
@@ -69,20 +70,21 @@ class _Verdicts(Invariant):
         self._epoch = -1
         self._next = 0.0
 
+    @abstractmethod
     def _verdicts(self, machine: Machine) -> set[str]:
         """Return the interfaces for which a node has a verdict."""
-        raise NotImplementedError
 
+    @abstractmethod
     def _evidence_time(self) -> float:
-        raise NotImplementedError
+        """Return the age in seconds up to which a fault can justify a verdict."""
 
+    @abstractmethod
     def _obligations(self, machine: Machine) -> Iterator[tuple[str, float]]:
         """Describe what a node has yet to do, each with the seconds that it may take."""
-        raise NotImplementedError
 
+    @abstractmethod
     def _cover(self, machine: Machine, interface: str) -> None:
         """Record the features of a new verdict."""
-        raise NotImplementedError
 
     def process_changed(self, machine: Machine) -> None:
         """Record a restart during a verdict."""

@@ -1,4 +1,4 @@
-"""A service that has crashed for good or was stopped, and whose port refuses connections."""
+"""A service that has crashed permanently or was stopped, and whose port refuses connections."""
 
 from hamcrest import assert_that, contains_string, equal_to, greater_than, less_than
 
