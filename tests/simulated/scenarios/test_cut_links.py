@@ -73,6 +73,13 @@ class FailoverTests(TwoNetworksCase):
         world.run(3)
         self.assert_codes()
 
+    def test_report_has_the_cut_once(self):
+        world = self.begin(described() | {"alert": {"mail": "ops@example.org"}})
+        self.set_ports(LINK, "n2")
+        world.run_until(lambda: world.inbox.messages, 60)
+        [message] = world.inbox.messages
+        assert_that([problem.code for problem in message.report.problems], equal_to(["link-cut"]))
+
     def test_reported_outage_includes_the_time_until_the_verdict(self):
         self.begin()
         seconds = self.cut_owner()

@@ -9,6 +9,7 @@ from hamcrest import (
     equal_to,
     has_entries,
     has_entry,
+    has_item,
     has_key,
     not_,
     string_contains_in_order,
@@ -93,6 +94,18 @@ class FailedLanTests(TwoNetworksCase):
         self.set_ports(CLUSTER, dead=False)
         world.run(2)
         self.assert_codes()
+
+    def test_preview_of_a_change_names_the_network(self):
+        world = self.prepare()
+        world.agree(described())
+        self.start()
+        self.fail_cluster_lan()
+        world.run(3)
+        answers = []
+        request = {"file": described(failback="manual"), "dry": True}
+        world["n0"].running_node.parts.config_commands.apply(request).addBoth(answers.append)
+        world.run_until(lambda: answers, 30)
+        assert_that(answers[0]["refusals"], has_item(contains_string("10.0.0.0/16")))
 
     def test_copies_are_not_counted_as_replays(self):
         world = self.begin()
