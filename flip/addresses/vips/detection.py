@@ -14,7 +14,7 @@ empty name, and its `dev` is `UNDETECTED`. The config of a provider call gets `N
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache
@@ -68,8 +68,13 @@ def vips_of(systems: Iterable[System]) -> frozenset[str]:
     systems = [system for system in systems if system.provider is not None]
     if not any(any(without_interface(system)) for system in systems):
         return frozenset()
-    points = (point for system in systems for point in system.points.values())
-    return frozenset(_ip(member) for point in points for member in point.members)
+    return frozenset(_ip(member) for system in systems for member in _members(system))
+
+
+def _members(system: System) -> Iterator[str]:
+    yield from (datum for datum in system.data if datum not in system.special)
+    for point in system.special.values():
+        yield from point.members
 
 
 def routed_vips(systems: Iterable[System]) -> frozenset[str]:
@@ -102,18 +107,22 @@ def with_interfaces(system: System, interfaces: Mapping[str, str]) -> System:
         return system
     special = dict(system.special)
     common = {name: {**system.config, "interface": name} for name in {*interfaces.values()}}
+    # If all plain data points share an interface, they stay plain, which is much cheaper to use.
+    of_plain = {interfaces.get(datum) for datum in system.data if datum not in system.special}
+    shared = of_plain.pop() if len(of_plain) == 1 else None
     for datum, name in interfaces.items():
         if point := system.special.get(datum):
             special[datum] = replace(point, config={**point.config, "interface": name})
-        else:
+        elif shared is None:
             special[datum] = values.Point(datum, (datum,), None, common[name])
+    config = system.config if shared is None else common[shared]
     usable = (
         entry
         for entry in _routes_and_rules(system, interfaces)
         if entry.words.get("dev") != UNDETECTED
     )
     addressing = replace(system.addressing, routes_and_rules=tuple(usable))
-    return replace(system, special=special, addressing=addressing)
+    return replace(system, config=config, special=special, addressing=addressing)
 
 
 def _routes_and_rules(
@@ -140,7 +149,7 @@ def _routes_and_rules(
 
 def _ip(member: str) -> str:
     """Return a member's IP address in canonical form, without a prefix length."""
-    return placed(member, NOWHERE, prefix=None).ip
+    return placed(member, NOWHERE, prefix=None).ip if ":" in member else member.partition("/")[0]
 
 
 class InterfaceDetector:
@@ -183,16 +192,21 @@ class InterfaceDetector:
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration; the caller must call `evaluate` afterwards."""
+        before = self._configured
+        kept = {name for name, system in systems.items() if system is before.get(name)}
         self._newly_configured = {}
-        for name in self._configured.keys() & systems.keys():
-            for point in without_interface(self._configured[name]):
+        for name in (before.keys() & systems.keys()) - kept:
+            if "interface" not in systems[name].config and not systems[name].special:
+                continue
+            for point in without_interface(before[name]):
                 new_point = systems[name].points.get(point.id)
                 if new_point and "interface" in new_point.config:
                     self._newly_configured[name, point.id] = new_point.config["interface"]
         self._configured = systems
         self._vips = vips_of(systems.values())
         self._routed = routed_vips(systems.values())
-        self._adopt(None if self._subnets is None else self._read_subnets())
+        subnets = None if self._subnets is None else self._read_subnets()
+        self._adopt(subnets, kept - self.problems.keys() if subnets == self._subnets else set())
 
     def evaluate(self) -> None:
         """Detect the interfaces now; call only once the kernel is available."""
@@ -303,14 +317,20 @@ class InterfaceDetector:
         )
         return any(detect(system, subnets).problem for system in unaffected)
 
-    def _adopt(self, subnets: Subnets | None) -> None:
-        """Detect all interfaces from these subnets; None means that they are not known yet."""
+    def _adopt(self, subnets: Subnets | None, kept: Container[str] = ()) -> None:
+        """Detect the interfaces from these subnets; None means that they are not known yet.
+
+        :param kept: the systems whose results are still valid.
+        """
         before = self._detected
-        self._detected = {}
+        self._detected = {point: name for point, name in before.items() if point[0] in kept}
         self._subnets = subnets
         systems = {}
         problems = {}
         for name, system in self._configured.items():
+            if name in kept:
+                systems[name] = self.systems[name]
+                continue
             detected = (
                 DetectedInterfaces({}, problem=None) if subnets is None else detect(system, subnets)
             )
@@ -318,7 +338,8 @@ class InterfaceDetector:
                 (name, datum): interface for datum, interface in detected.interfaces.items()
             }
             # A held data point keeps its routes and its link monitoring without its subnet.
-            current = self._current_interfaces(name, system)
+            is_complete = subnets is not None and detected.problem is None
+            current = {} if is_complete else self._current_interfaces(name, system)
             systems[name] = with_interfaces(system, {**current, **detected.interfaces})
             if detected.problem is not None:
                 problems[name] = detected.problem

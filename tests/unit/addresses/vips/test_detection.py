@@ -2,7 +2,18 @@
 
 import json
 
-from hamcrest import all_of, assert_that, contains_string, empty, equal_to, has_item, none
+from hamcrest import (
+    all_of,
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_entry,
+    has_item,
+    has_key,
+    none,
+    same_instance,
+)
 
 from flip.addresses.vips.detection import GRACE, RECHECK
 from flip.base.alarms import AlarmCode
@@ -47,6 +58,31 @@ class DetectionTests(AddressesCase):
     def test_interface_is_detected_per_vip(self):
         self.start(HOST, on("fd00:1::200", 64, "eth1"), data=(ONE, FAR))
         assert_that(self.vips(), equal_to({on(ONE), on(FAR, interface="eth1")}))
+
+    def test_each_detected_link_is_watched(self):
+        for name, link in (("eth0", ETH0), ("eth1", ETH0._replace(number=3, name="eth1"))):
+            self.setUp()
+            self.start(HOST, on("fd00:1::200", 64, "eth1"), data=(ONE, FAR))
+            self.kernel.link(name, link._replace(up=False))
+            assert_that(self.reconciler.eligibility.reasons("ip"), equal_to(f"link down: {name}"))
+
+    def test_unchanged_system_keeps_its_result_in_a_switch(self):
+        self.start(HOST)
+        detected = self.host.detector.systems["ip"]
+        self.host.detector.switch(self.host.systems)
+        assert_that(self.host.detector.systems["ip"], same_instance(detected))
+
+    def test_unchanged_system_keeps_its_problem_in_a_switch(self):
+        self.start()
+        self.host.detector.switch(self.host.systems)
+        assert_that(self.host.detector.problems, has_key("ip"))
+
+    def test_switch_detects_again_if_the_subnets_have_just_changed(self):
+        self.start(HOST)
+        self.kernel.remove(HOST)
+        self.kernel.add(ELSEWHERE)
+        self.host.detector.switch(self.host.systems)
+        assert_that(self.host.detector.systems["ip"].config, has_entry("interface", "eth1"))
 
     def test_node_is_ineligible_until_the_subnet_appears(self):
         self.start()
