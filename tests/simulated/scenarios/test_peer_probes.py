@@ -16,6 +16,7 @@ from hamcrest import (
 )
 
 from flip.addresses.neighbours.conflicts import AT_ONCE
+from flip.addresses.peers import peer_probes
 from flip.addresses.peers.duplicates import SWEEP
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import ProbeReport, ProbeRequest
@@ -117,7 +118,7 @@ class AlarmTests(PeerProbeCase):
         data = [f"192.168.0.{number}" for number in range(100, 200)]
         world = self.begin(described(data))
         world.run_until(
-            lambda: len(world["n0"].running_node.parts.addresses._probes.verified) == 100, 60
+            lambda: len(world["n0"].running_node.parts.addresses._probes.verified) == 100, 50
         )
         assert_that(self.verified(), equal_to(set(data)))
         self.asked.clear()
@@ -126,11 +127,22 @@ class AlarmTests(PeerProbeCase):
         assert_that(len(self.asked), less_than_or_equal_to(4 * (AT_ONCE + 5)))
         world.run_until(lambda: unanswered(world["n0"]), 60)
 
+    def test_round_that_finds_nothing_to_ask_is_followed_by_the_next(self):
+        self.patch(peer_probes, "EXAMINED", 1)
+        should_answer = peer_probes.PeerProbes._should_answer
+        self.patch(
+            peer_probes.PeerProbes,
+            "_should_answer",
+            lambda probes, vip: vip.address.ip != VIP and should_answer(probes, vip),
+        )
+        self.begin().run(6)
+        assert_that(self.verified(), equal_to({OTHER, SIX}))
+
     def test_many_unanswered_vips_clear_together(self):
         data = [f"192.168.0.{number}" for number in range(100, 130)]
         world = self.begin(described(data), dead=data)
         world.run_until(lambda: unanswered(world["n0"]), 30)
-        world.run_until(lambda: len(unanswered(world["n0"]).get("ip", ())) == len(data), 240)
+        world.run_until(lambda: len(unanswered(world["n0"]).get("ip", ())) == len(data), 200)
         world["n0"].stack.filtered.clear()
         world.run_until(lambda: not unanswered(world["n0"]), 4 * SWEEP)
 
