@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import compileall
+import os
 import sys
 from collections import Counter
 from collections.abc import Iterable
@@ -84,7 +85,11 @@ def mean_costs(tree: str, counts: Iterable[int], runs: int) -> list[dict[str, Co
 
     The clusters take turns, because the speed of a shared machine varies. For the same reason,
     the lowest of several times would favour the short runs.
+
+    All nodes run on one CPU. Network namespaces share the kernel's lock for addresses, and a node
+    would otherwise spin on it while its peer adds the VIPs, which separate hosts never do.
     """
+    os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
     with ExitStack() as stack:
         labs = [stack.enter_context(running(tree, one_system(count))) for count in counts]
         costs: list[dict[str, list[Cost]]] = [{"diff": [], "drain": []} for _ in labs]

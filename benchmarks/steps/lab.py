@@ -86,7 +86,7 @@ class Lab:
                 for id, host in zip(IDS, lan.hosts, strict=True)
             },
             "cluster": {
-                "config": {"interface": "eth0", "kernel_lease": LEASE},
+                "config": {"kernel_lease": LEASE},
                 "system": systems,
             },
         }
