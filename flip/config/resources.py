@@ -116,7 +116,8 @@ def _all_lost_slots(before: Mapping[str, System], after: Mapping[str, System]) -
 
 def _differing(systems: Mapping[str, System], others: Mapping[str, System]) -> dict[str, System]:
     """Return those of `systems` that `others` lacks, or has with different settings."""
-    return {name: system for name, system in systems.items() if system != others.get(name)}
+    replaced = (name for name, system in systems.items() if system is not others.get(name))
+    return {name: systems[name] for name in replaced if systems[name] != others.get(name)}
 
 
 def resources_by_system(systems: Mapping[str, System]) -> dict[str, tuple[str, ...]]:

@@ -104,12 +104,14 @@ class InterfaceVips:
     ) -> None:
         self.interface = interface
         self.macvlan = macvlan
-        self._addresses = tuple(addresses)
-        self.versions = frozenset(address.version for address in self._addresses)
+        self._by_version: dict[int, list[Address]] = {}
+        for address in addresses:
+            self._by_version.setdefault(address.version, []).append(address)
+        self.versions = frozenset(self._by_version)
 
     def of(self, version: int) -> list[Address]:
-        """Return the addresses of one IP version."""
-        return [address for address in self._addresses if address.version == version]
+        """Return the addresses of one IP version; the caller must not change the list."""
+        return self._by_version.get(version, [])
 
 
 class AddAddress(NamedTuple):

@@ -238,6 +238,7 @@ class ReconcilerParts:
 
     def switch(self, config: Config, hooks: Hooks) -> None:
         """Apply the configuration that `Reconciler.prepare` has returned."""
+        same_servers = config.servers == self._config.servers
         self._config = config
         listed = [config.systems[name] for name in hooks]
         # The shared parts that the systems use switch before them.
@@ -246,7 +247,7 @@ class ReconcilerParts:
         self.eligibility.switch(hooks)
         self.readiness.switch(**_readiness_timing(config, listed))
         self.conflict_check.switch(_propagation_time(config, listed))
-        self._switch_systems(listed, hooks, leaving=leaving)
+        self._switch_systems(listed, hooks, leaving=leaving, same_servers=same_servers)
         # The other parts follow, because several read the systems' new settings and claims.
         self.failback.switch(config, hooks)
         self.pauses.switch({system.name: system for system in listed})
@@ -261,20 +262,25 @@ class ReconcilerParts:
                 self.systems[name].announce((datum,))
         self.mismatch.switch(config)
 
-    def _switch_systems(self, listed: Iterable[System], hooks: Hooks, *, leaving: bool) -> None:
+    def _switch_systems(
+        self, listed: Iterable[System], hooks: Hooks, *, leaving: bool, same_servers: bool
+    ) -> None:
         """Reconfigure the systems that have a reconciler, and create one for each of the others."""
         histories = self._histories
         self._histories = {}
         with self._journal.batch():
             for system in listed:
                 name = system.name
-                if name in self.systems:
-                    self.systems[name].switch(self._config, hooks[name], leaving=leaving)
-                else:
+                running = self.systems.get(name)
+                if running is None:
                     self.systems[name] = self._create_system(system, hooks[name])
                     # `adopt` skips the initial cleanup, which a leaving node does not need.
                     self.systems[name].remember(recorded=(), complete=True, adopt=leaving)
                     self.systems[name].quarantine.inherit(histories.get(name))
+                elif same_servers and (system, hooks[name]) == (running.system, running.hooks):
+                    running.mark_all()
+                else:
+                    running.switch(self._config, hooks[name], leaving=leaving)
         for name in sorted(self.systems):  # reorder in place, because other parts share the dict
             self.systems[name] = self.systems.pop(name)
 

@@ -514,6 +514,8 @@ def _users(systems: Mapping[str, System]) -> dict[str, dict[str, None]]:
 
 def interfaces(system: System, version: int | None = None) -> frozenset[str]:
     """Return the interfaces of a system's addresses, optionally of one IP version only."""
+    if version is None and not system.special and "interface" in system.config:
+        return frozenset([system.config["interface"]])
 
     def selected(members: Iterable[str]) -> bool:
         versions = (6 if ":" in member else 4 for member in members)

@@ -516,8 +516,9 @@ def _names(config: Config) -> dict[str, tuple[str, ...]]:
     """Return each system's data points, followed by the other members of its groups."""
     names = _data(config)
     for name, system in config.systems.items():
-        members = {member for point in system.special.values() for member in point.members}
-        names[name] += tuple(sorted(members.difference(system.data)))
+        if system.special:
+            members = {member for point in system.special.values() for member in point.members}
+            names[name] += tuple(sorted(members.difference(system.data)))
     return names
 
 

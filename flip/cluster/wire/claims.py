@@ -123,6 +123,10 @@ class Phases(dict[str, Phase]):
             self._list = _index(tuple(self.points))
         return self._list
 
+    def has(self, phase: Phase) -> bool:
+        """Return whether any claim has a phase, without visiting thousands of them."""
+        return phase in self.bits or phase in self.named.values()
+
     def amended(self, changes: Mapping[str, Phase | None]) -> Phases:
         """Return a copy with `changes` applied; None removes a claim."""
         new = Phases(self.points)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from flip.base.abbreviation import NAMED, few
@@ -11,9 +11,9 @@ from flip.base.points import Point
 from flip.cluster.wire import impairments
 from flip.cluster.wire.claims import Claims, Phase
 from flip.config import System
+from flip.monitoring.assessment.cluster_model import ServerView
 from flip.monitoring.movement.handovers import allowance
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.availability import server_view
 
 
 class Arrivals(NamedTuple):
@@ -48,7 +48,7 @@ def step_allowance(system: System) -> float:
 
 
 def arrivals(
-    node: NodeParts, points: Sequence[Point], owners: Iterable[str], since: float
+    node: NodeParts, points: Sequence[Point], owners: Mapping[str, ServerView], since: float
 ) -> Arrivals:
     """Return the data points that none of `owners` serves, and probe the holders in doubt.
 
@@ -58,8 +58,7 @@ def arrivals(
     membership = node.membership
     served: set[Point] = set()
     started: dict[Point, str] = {}  # held but unconfirmed, each with its owner
-    for id in owners:
-        owner = server_view(node, membership.roster[id])
+    for id, owner in owners.items():
         held = _held(owner.claims, points)
         if not membership.roster.present(id):
             served |= _proven(node, held, since)

@@ -104,7 +104,8 @@ def judge_handover(
     configured = [
         (name, datum) for name, datum in points if name in systems and datum in systems[name].points
     ]
-    pending = arrivals(node, configured, owners, since)
+    views = {id: server_view(node, node.membership.roster[id]) for id in owners}
+    pending = arrivals(node, configured, views, since)
     progress = HandoverProgress(
         unreleased={},
         failing_releases={},
@@ -125,8 +126,7 @@ def judge_handover(
         _add(progress.unreleased, id, claimed)
         _add(progress.failing_releases, id, _in_phase(Phase.RELEASING, claims, failing))
     vacant = set(pending.vacant)
-    for id in owners:
-        view = server_view(node, node.membership.roster[id])
+    for id, view in views.items():
         defects = view.impairments.defects
         _add(progress.conflicts, id, sorted(vacant & defects.blocked))
         _add(progress.failing_starts, id, sorted(vacant & (defects.failing | defects.missing)))

@@ -529,7 +529,7 @@ class Quarantine:
         return holding is not None and holding.phase is not None and holding.evidence.recorded
 
     def _holds_any(self) -> bool:
-        return Phase.HELD in self._resource_table.claims().values()
+        return self._resource_table.claims().has(Phase.HELD)
 
     def _holds(self, datum: str) -> bool:
         holding = self._resource_table.holdings.get(datum)

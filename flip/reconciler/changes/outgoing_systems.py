@@ -15,8 +15,8 @@ from flip.reconciler.per_system.system import SystemReconciler
 def outlives(reconciler: SystemReconciler, config: Config) -> bool:
     """Return whether a system's reconciler can continue under a new configuration."""
     before = reconciler.system
-    name = reconciler.system.name
-    return name in config.me.systems and not is_recreated(before, config.systems[name])
+    is_listed = config.id in config.servers_of(before.name)
+    return is_listed and not is_recreated(before, config.systems[before.name])
 
 
 def interim(config: Config, hooks: Hooks, left: Sequence[SystemReconciler]) -> tuple[Config, Hooks]:

@@ -236,10 +236,16 @@ class ResourceTable:
             self._suspect_added(before)
 
     def _affected(self, system: System, hooks: Mapping[str, Hook]) -> list[str]:
-        """Return the holdings that a change may affect; one of the data list alone affects few."""
+        """Return the holdings that a change may affect; one of the placement alone affects few."""
         before = self.system
-        only_data = replace(before, data=system.data, homes=system.homes) == system
-        if not (only_data and hooks == self.hooks and self.equipped):
+        placed_alike = replace(
+            before,
+            data=system.data,
+            homes=system.homes,
+            order=system.order,
+            disabled=system.disabled,
+        )
+        if not (placed_alike == system and hooks == self.hooks and self.equipped):
             return list(self.holdings)
         stays = set(before.data).intersection(system.data) - ended_by_barrier(system)
         return [

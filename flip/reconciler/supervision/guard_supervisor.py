@@ -83,8 +83,7 @@ def guards_of(config: Config, process: Guard | None, kernel: Guard | None) -> di
     guards: dict[str, Guard] = {}
     for name in config.me.systems:
         system = config.systems[name]
-        guard = _guard_for(system, process, kernel)
-        if system.exclusive and guard is not None:
+        if system.exclusive and (guard := _guard_for(system, process, kernel)) is not None:
             guards[name] = guard
     return guards
 

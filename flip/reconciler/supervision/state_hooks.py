@@ -192,6 +192,8 @@ class StateHooks(Part):
     def switch(self, config: Config) -> None:
         """Apply a new configuration; a new or replaced program receives the current state."""
         changed = self._configure(config, self._equipment.hooks)
+        if not changed:
+            return
         resources = self._duties.keys() | self._held.keys()
         affected = (
             (system, member)
