@@ -106,6 +106,15 @@ class FailoverTests(TwoNetworksCase):
         world["n0"].reboot()
         self.await_owner("n2", 3)
 
+    def test_two_of_three_are_cut_off(self):
+        for seed, lead in enumerate((0, 0.1, 0.2)):
+            world = self.begin(seed=seed)
+            self.set_ports(LINK, "n0")
+            world.run(lead)
+            self.set_ports(LINK, "n1")
+            self.await_owner("n2", FAILOVER + 0.3)
+            assert_that(self.moves, equal_to([("n0", "ip", "releases"), ("n2", "ip", "acquires")]))
+
     def test_peers_are_enough_as_neighbours(self):
         self.begin(gateways=False)
         self.cut_owner()
@@ -498,12 +507,3 @@ class CombinationTests(TwoNetworksCase):
         self.set_ports(LINK)
         world.run(4)
         self.assert_busiest_second(LIMIT + 1, since=began)  # the owner's sweep for duplicates
-
-    def test_two_of_three_are_cut_off(self):
-        for seed, lead in enumerate((0, 0.1, 0.2)):
-            world = self.begin(seed=seed)
-            self.set_ports(LINK, "n0")
-            world.run(lead)
-            self.set_ports(LINK, "n1")
-            self.await_owner("n2", FAILOVER + 0.3)
-            assert_that(self.moves, equal_to([("n0", "ip", "releases"), ("n2", "ip", "acquires")]))

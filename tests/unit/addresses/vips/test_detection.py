@@ -77,6 +77,12 @@ class DetectionTests(AddressesCase):
         self.host.detector.switch(self.host.systems)
         assert_that(self.host.detector.problems, has_key("ip"))
 
+    def test_held_vip_keeps_its_interface_without_its_subnet(self):
+        self.start(HOST)
+        self.kernel.remove(HOST)
+        self.host.detector.switch(self.host.systems)
+        assert_that(self.host.detector.systems["ip"].config, has_entry("interface", "eth0"))
+
     def test_switch_detects_again_if_the_subnets_have_just_changed(self):
         self.start(HOST)
         self.kernel.remove(HOST)
