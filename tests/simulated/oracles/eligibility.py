@@ -13,7 +13,7 @@ from itertools import pairwise
 from flip.base.points import Point
 from flip.cluster.membership.member import Change
 from flip.cluster.wire.claims import Phase
-from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
+from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause, exclusion_cause
 from flip.config import Config
 from flip.config.resources import slots
 from flip.config.values import Check
@@ -242,7 +242,9 @@ class DrainHonoured(Invariant):
             return
         if drained and state < EligibilityState.DRAINED:
             raise self.violated(f"{machine.id} was drained for {name} but reports {state.name}")
-        if not drained and state is EligibilityState.DRAINED:
+        # A stranded node advertises the same state with a different cause, to stay a last resort.
+        is_stranded = exclusion_cause(machine.beliefs.record, name) is ExclusionCause.STRANDED
+        if not drained and state is EligibilityState.DRAINED and not is_stranded:
             raise self.violated(f"{machine.id} was undrained for {name} but reports {state.name}")
 
     def _expected(self, machine: Machine, name: str) -> bool | None:
