@@ -142,6 +142,7 @@ GROUPS: dict[str, dict[str, Case]] = {
         "pause": command("pause"),
         "resume": command("resume"),
         "retry": command("retry"),
+        "drain-time": lambda lab: lab.request("drain-time"),
         "release, confirm-down, test-notify, force-start": refusals,
     },
     "changes": {

@@ -18,6 +18,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Se
 from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache
+from itertools import islice
 from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
@@ -41,6 +42,7 @@ from flip.reconciler.candidacy.eligibility import Eligibility
 
 GRACE = 2.0  # seconds for which a subnet may be missing, as while DHCP or networkd reconfigures it
 RECHECK = 2.0  # seconds between route lookups while the result depends on one that may change
+LOGGED = 25  # lines about one detection; a thousand would stall the event loop
 NOWHERE = "(no interface)"  # Linux allows no such name
 
 _log = Logger()
@@ -116,6 +118,8 @@ def with_interfaces(system: System, interfaces: Mapping[str, str]) -> System:
         elif shared is None:
             special[datum] = values.Point(datum, (datum,), None, common[name])
     config = system.config if shared is None else common[shared]
+    if not system.addressing.routes_and_rules:
+        return replace(system, config=config, special=special)
     usable = (
         entry
         for entry in _routes_and_rules(system, interfaces)
@@ -417,13 +421,15 @@ def _log_detected(interfaces: Mapping[Point, str]) -> None:
     grouped: dict[tuple[str, str], list[str]] = {}
     for (system, datum), name in interfaces.items():
         grouped.setdefault((system, name), []).append(datum)
-    for (system, name), data in grouped.items():
+    for (system, name), data in islice(grouped.items(), LOGGED):
         _log.info(
             "{system}: detected interface {name} for {data}",
             system=system,
             name=name,
             data=few(data),
         )
+    if len(grouped) > LOGGED:
+        _log.info("detected further interfaces; 'flip status' shows that of each held VIP")
 
 
 @lru_cache(maxsize=256)
