@@ -59,10 +59,11 @@ class DetectedInterfaces(NamedTuple):
     problem: str | None
 
 
-def without_interface(system: System) -> Iterator[values.Point]:
+def without_interface(system: System) -> Iterator[str]:
     """Yield the data points whose interface each host has to detect."""
     if system.provider is not None and "interface" not in system.config:
-        yield from (point for point in system.points.values() if "interface" not in point.config)
+        named = {datum for datum, point in system.special.items() if "interface" in point.config}
+        yield from (datum for datum in system.data if datum not in named)
 
 
 def vips_of(systems: Iterable[System]) -> frozenset[str]:
@@ -84,13 +85,19 @@ def routed_vips(systems: Iterable[System]) -> frozenset[str]:
     return vips_of(system for system in systems if system.cloud)
 
 
-def detect(system: System, subnets: Subnets) -> DetectedInterfaces:
-    """Detect the interfaces that a system's configuration omits."""
+def detect(
+    system: System, subnets: Subnets, known: Mapping[Point, str] = frozendict()
+) -> DetectedInterfaces:
+    """Detect the interfaces that a system's configuration omits.
+
+    :param known: earlier results that are still valid.
+    """
     interfaces = {}
     problems = []
-    for point in without_interface(system):
+    for datum in without_interface(system):
         try:
-            interfaces[point.id] = subnets.interface(point.members)
+            name = known.get((system.name, datum))
+            interfaces[datum] = name or subnets.interface(system.points[datum].members)
         except InterfaceUndetected as error:
             problems.append(error.details)
     if interfaces and not problems:
@@ -202,15 +209,25 @@ class InterfaceDetector:
         for name in (before.keys() & systems.keys()) - kept:
             if "interface" not in systems[name].config and not systems[name].special:
                 continue
-            for point in without_interface(before[name]):
-                new_point = systems[name].points.get(point.id)
+            for datum in without_interface(before[name]):
+                new_point = systems[name].points.get(datum)
                 if new_point and "interface" in new_point.config:
-                    self._newly_configured[name, point.id] = new_point.config["interface"]
+                    self._newly_configured[name, datum] = new_point.config["interface"]
         self._configured = systems
         self._vips = vips_of(systems.values())
         self._routed = routed_vips(systems.values())
         subnets = None if self._subnets is None else self._read_subnets()
-        self._adopt(subnets, kept - self.problems.keys() if subnets == self._subnets else set())
+        if subnets != self._subnets:
+            self._adopt(subnets)
+            return
+        grouped = {  # a group can get different members under the same name
+            (name, datum)
+            for configured in (before, systems)
+            for name, system in configured.items()
+            for datum in system.special
+        }
+        known = {point: name for point, name in self._detected.items() if point not in grouped}
+        self._adopt(subnets, known, kept - self.problems.keys())
 
     def evaluate(self) -> None:
         """Detect the interfaces now; call only once the kernel is available."""
@@ -321,10 +338,16 @@ class InterfaceDetector:
         )
         return any(detect(system, subnets).problem for system in unaffected)
 
-    def _adopt(self, subnets: Subnets | None, kept: Container[str] = ()) -> None:
+    def _adopt(
+        self,
+        subnets: Subnets | None,
+        known: Mapping[Point, str] = frozendict(),
+        kept: Container[str] = (),
+    ) -> None:
         """Detect the interfaces from these subnets; None means that they are not known yet.
 
-        :param kept: the systems whose results are still valid.
+        :param known: see `detect`.
+        :param kept: the systems whose whole result is still valid.
         """
         before = self._detected
         self._detected = {point: name for point, name in before.items() if point[0] in kept}
@@ -336,7 +359,9 @@ class InterfaceDetector:
                 systems[name] = self.systems[name]
                 continue
             detected = (
-                DetectedInterfaces({}, problem=None) if subnets is None else detect(system, subnets)
+                DetectedInterfaces({}, problem=None)
+                if subnets is None
+                else detect(system, subnets, known)
             )
             self._detected |= {
                 (name, datum): interface for datum, interface in detected.interfaces.items()
@@ -365,10 +390,10 @@ class InterfaceDetector:
     def _current_interfaces(self, name: str, system: System) -> dict[str, str]:
         """Return the held or detected interface of a system's data points that name none."""
         interfaces = {}
-        for point in without_interface(system):
-            interface = self._interface((name, point.id))
+        for datum in without_interface(system):
+            interface = self._interface((name, datum))
             if interface is not None:
-                interfaces[point.id] = interface
+                interfaces[datum] = interface
         return interfaces
 
 

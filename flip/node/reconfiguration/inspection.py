@@ -313,7 +313,7 @@ def interface_faults(
     for name, (system, undetected) in detected.items():
         former = before.systems.get(name)
         if undetected is not None:
-            data = tuple(point.id for point in without_interface(system))
+            data = tuple(without_interface(system))
             faults.append(InterfaceFault(name, "", undetected, data, fails=True, excludes=True))
         # To a hook that sets no addresses, `interface` may mean anything. It counts as a device
         # only if the active configuration has a value that is one.

@@ -1,6 +1,7 @@
 """The interface of a VIP is detected from the host's subnets, and follows them."""
 
 import json
+from dataclasses import replace
 
 from hamcrest import (
     all_of,
@@ -21,7 +22,7 @@ from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config.sections.routes import routes_and_rules
-from flip.config.values import Cloud
+from flip.config.values import Cloud, Point
 from flip.kernel.interface import Assigned
 from tests.unit.addresses.case import ADDRESS, addresses
 from tests.unit.addresses.service_case import ONE, AddressesCase
@@ -82,6 +83,15 @@ class DetectionTests(AddressesCase):
         self.kernel.remove(HOST)
         self.host.detector.switch(self.host.systems)
         assert_that(self.host.detector.systems["ip"].config, has_entry("interface", "eth0"))
+
+    def test_switch_detects_a_group_whose_members_have_changed(self):
+        self.start(HOST, on("fd00:1::200", 64, "eth1"))
+        for member, interface in ((ONE, "eth0"), (FAR, "eth1")):
+            special = {"web": Point("web", (member,), None, {})}
+            system = replace(self.host.systems["ip"], data=("web",), special=special)
+            self.host.detector.switch({"ip": system})
+            detected = self.host.detector.systems["ip"].points["web"]
+            assert_that(detected.config, has_entry("interface", interface))
 
     def test_switch_detects_again_if_the_subnets_have_just_changed(self):
         self.start(HOST)
