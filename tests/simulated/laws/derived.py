@@ -38,6 +38,7 @@ OWED = {("parts", "state_hooks", "_duties"), ("parts", "state_hooks", "_listing"
 # After the last fence is removed, the timeout stays for what is still being released.
 KEPT = {("guard", "fencing", "wanted"), ("guard", "fencing", "keeper", "_wanted_delay")}
 EVENTS = ("journal", "_writer", "_history")  # their texts describe the past
+COUNTER = ("_eligibility", "version")  # of the changes so far
 RANDOM = ("consensus", "_loop", "interval")
 # The longest hook timeout never drops, because hooks of an earlier configuration may still run.
 ONLY_RISES = {("guard", "_processes", "longest"), ("guard", "_fallback", "_lock", "longest")}
@@ -120,6 +121,7 @@ def stale(started: Mapping, before: Mapping, after: Mapping, fresh: Mapping):
                 and HISTORY.isdisjoint(path)
                 and (expected != MISSING or below(started, path) == below(after, path))
                 and path[:3] != EVENTS
+                and path[-2:] != COUNTER
                 and path[-3:] != RANDOM
                 and not (expected == 0 and path in KEPT)
                 and not (path in ONLY_RISES and expected < value)
