@@ -55,8 +55,11 @@ class DefaultFlip(Flip):
 
     one_owner = True
 
-    def __init__(self, network: Network, addresses: Sequence[str], directory: Path) -> None:
-        super().__init__(network, addresses, directory, system=provider_system(interface=SECOND))
+    def __init__(
+        self, network: Network, addresses: Sequence[str], directory: Path, *, baseline: bool = False
+    ) -> None:
+        system = provider_system(interface=SECOND)
+        super().__init__(network, addresses, directory, system=system, baseline=baseline)
 
     def configuration(self) -> dict[str, Any]:
         configuration = super().configuration()
