@@ -47,7 +47,7 @@ from flip.addresses.peers.yielding import Yielding
 from flip.addresses.point_adapters import AnnouncedPoints, ReconcilerPoints
 from flip.addresses.vips.detection import DetectionReport
 from flip.addresses.vips.managed import ManagedPoint
-from flip.addresses.vips.view import ViewHolder
+from flip.addresses.vips.view import ViewHolder, uses_virtual_mac
 from flip.base.alarms import AlarmCode
 from flip.base.boot_records import BootRecord, MemoryRecord
 from flip.base.event_kinds import EventKind
@@ -345,6 +345,7 @@ class AddressService:
             "yielding": self._yielding,
             "lease wait": self._lease_wait,
             "links": self._links,
+            "gossip address": self.networks.address,  # first, because the next two depend on it
             "link watch": self.networks.watch,
             "gossip network": self.networks.gossip,
             "interface detection": self._detection,
@@ -560,13 +561,16 @@ class AddressService:
             self.draining.start()
 
     def _watch_vips(self) -> None:
-        """Listen for neighbours that announce or ask for the configured VIPs.
-
-        The kernel takes one listener, so `DuplicateWatch` passes everything on to the gate.
-        """
+        """Listen for neighbours that announce or ask for the VIPs, or for the node's address."""
         view = self._view.current
-        self._kernel.overhear(view.vips, self._duplicates.heard)
+        needs_own = any(map(uses_virtual_mac, view.systems.values()))
+        ips = view.vips | {view.config.me.ip} if needs_own else view.vips
+        self._kernel.overhear(ips, self._overheard)
         _ = view.cluster_vips  # built now, because peers ask for probes right after a failover
+
+    def _overheard(self, interface: str, ip: str, claimed: bool) -> None:
+        self._duplicates.heard(interface, ip, claimed)  # passes it on to the gate
+        self.networks.overheard(interface, ip, claimed)
 
     def _switch_interfaces(self) -> None:
         """Give the systems, with their detected interfaces, to the components that need those."""

@@ -123,6 +123,11 @@ class GossipNetwork:
             self._publish(lost=frozenset(), stranded=frozenset())
             self._set_exclusion(None)
 
+    @property
+    def has_second_path(self) -> bool:
+        """True if any link can carry the second path."""
+        return bool(self._path.detours)
+
     def step(self) -> None:
         """Send a test if one is due, and judge the cluster's network."""
         if not self._path.detours:

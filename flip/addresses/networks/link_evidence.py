@@ -7,6 +7,11 @@ peers ask one of them too, and then this host. Those questions are a `NeighbourE
 This host is cut off after `TRIES` misses in a row, if in the last two rounds the same peer has
 reached a neighbour, but not this host. Silence alone proves nothing, because the neighbours may be
 off. A search that finds neither a reply nor that proof leaves the link silent, and tested slowly.
+
+Gateways and peers are *preferred* neighbours. Any other host is a *bystander*, which may be behind
+the same uplink, as a guest of this host or of its hypervisor is. Its reply therefore ends a search
+only after `TRIES` misses, and only if no peer has reached a preferred neighbour meanwhile. It never
+ends a cut.
 """
 
 from __future__ import annotations
@@ -62,6 +67,8 @@ class NeighbourEvidence:
         self.has_worked = False
         self.first: Neighbour | None = None
         self._ranking: list[str] = []  # the IPs of neighbours, the most suitable first
+        self._preferred: set[str] = set()
+        self._bystander: Neighbour | None = None  # one that has replied in this search
         self._replies = 0
         self._sightings: dict[str, Sighting] = {}  # by peer
 
@@ -72,12 +79,14 @@ class NeighbourEvidence:
             of its own switch port, so one is asked only while none of these answers.
         """
         first = [] if self.first is None else [self.first.ip]
+        self._preferred = set(preferred)
         self._ranking = list(dict.fromkeys([*preferred, *first, *others]))[:CANDIDATES]
 
     def search(self) -> None:
         """Begin a search, and forget the reports so far."""
         self.stage = LinkStage.SEARCHING
         self.misses = 0
+        self._bystander = None
         self._forget_reports()
 
     def requests(self) -> list[Neighbour]:
@@ -92,8 +101,25 @@ class NeighbourEvidence:
             chosen = ips[:1] + (_in_turn(ips[1:], self.misses - 1) if self.misses else [])
         return [Neighbour(self.interface, ip) for ip in chosen]
 
+    def accept(self, replies: Sequence[Neighbour], *, is_cut: bool) -> bool:
+        """Return whether some replies show at once that the link works; else set them aside."""
+        first = None if self.first is None else self.first.ip
+        if any(reply.ip in (first, *self._preferred) for reply in replies):
+            return True
+        if is_cut:  # `first` is the neighbour of the proof
+            return False
+        self._bystander = replies[0]
+        return self.stage is LinkStage.SILENT or not self._preferred
+
+    @property
+    def fallback(self) -> Neighbour | None:
+        """The bystander whose reply counts by now, or None."""
+        is_outdone = any(seen.ip in self._preferred for seen in self._sightings.values())
+        return None if self.misses < TRIES or is_outdone else self._bystander
+
     def answered(self, replies: Sequence[Neighbour]) -> None:
         """Record that some neighbours have replied, whether or not the link watch has asked."""
+        self._bystander = None
         self.stage = LinkStage.ANSWERING
         self.misses = 0
         self._replies += 1
@@ -123,6 +149,7 @@ class NeighbourEvidence:
 
     def end_search(self) -> None:
         """Test the link slowly from now on."""
+        self._bystander = None  # it is asked again
         self.stage = LinkStage.SILENT
         self._forget_reports()
 

@@ -26,6 +26,7 @@ from flip.kernel.netlink.rtnetlink import pack
 
 SHORTEST_STEP = 0.25  # seconds; the turns of a port then need 4 of its 10 frames per second
 PEERS = 3  # the most that are asked in one round, and that are listed as neighbours
+GATEWAY_ASKERS = 3  # nodes at rest; the replies to a fourth would exceed the limit of its port
 SPARE = 5  # frames that a second request leaves, or one announcement would delay the verdict
 RELIST = 5.0  # seconds after which a link without a reply gets a new list of neighbours
 
@@ -135,8 +136,14 @@ class LinkTest:
     def answered(self, replies: Sequence[Neighbour]) -> None:
         """Record replies. That of a VIP counts, but a VIP may move, so it is never asked for."""
         vips = self._view.current.cluster_vips
+        hosts = [reply for reply in replies if reply.ip not in vips]
+        has_vip = len(hosts) < len(replies)  # which is on a peer
+        if has_vip or self.evidence.accept(hosts, is_cut=self.cut is not None):
+            self._count_replies(hosts)
+
+    def _count_replies(self, replies: Sequence[Neighbour]) -> None:
         self._reached()
-        self.evidence.answered([reply for reply in replies if reply.ip not in vips])
+        self.evidence.answered(replies)
         self._is_turn_open = False
 
     def _reached(self) -> None:
@@ -155,7 +162,9 @@ class LinkTest:
             self._list_neighbours()
         if self.evidence.missed():
             self._ask_peers()
-        if (proof := self.evidence.proof) is not None:
+        if (bystander := self.evidence.fallback) is not None:
+            self._count_replies([bystander])
+        elif (proof := self.evidence.proof) is not None:
             self.cut = self._describe(proof)
             self.evidence.end_search()
         if self.evidence.stage is LinkStage.SILENT:
@@ -242,7 +251,10 @@ class LinkTest:
             return [ip for ip in wanted if ip not in view.cluster_vips]
 
         others = usable(self._rng.sample(cached, len(cached)))
-        self.evidence.rank(usable([*gateways, *peers[:PEERS]]), others)
+        if sum(id < view.config.id for id in ids) < GATEWAY_ASKERS:
+            self.evidence.rank(usable([*gateways, *peers[:PEERS]]), others)
+        else:
+            self.evidence.rank(usable([*peers[:1], *gateways, *peers[1:PEERS]]), others)
 
 
 def _version(ip: str) -> int:

@@ -9,18 +9,21 @@ from __future__ import annotations
 from collections.abc import Callable, Set
 from ipaddress import IPv4Interface, ip_interface
 
+from flip.addresses.diagnosis.links import interfaces, is_unwatched
 from flip.addresses.neighbours.conflicts import ConditionLog
+from flip.addresses.networks.gossip_address import GossipAddress
 from flip.addresses.networks.gossip_network import GossipNetwork, Partners, PathState
 from flip.addresses.networks.link_evidence import LinkStage
 from flip.addresses.networks.link_test import Surroundings, step_length
 from flip.addresses.networks.link_verdicts import LinkVerdicts
 from flip.addresses.networks.link_watch import LinkWatch
 from flip.addresses.networks.vip_links import VipLink, watched_links
-from flip.addresses.vips.view import AddressView
+from flip.addresses.vips.view import AddressView, is_probed
 from flip.base.timers import Timers
 from flip.cluster.membership.datagram import GossipProtocol
 from flip.cluster.membership.repeat import repeating
 from flip.cluster.membership.second_path import Detour
+from flip.config import System
 from flip.kernel.interface import Address, Assigned, Link, can_probe
 from flip.reconciler.candidacy.eligibility import Eligibility
 
@@ -28,7 +31,7 @@ SILENCE = 4.0  # seconds; within these, a peer would have reported that it reach
 
 
 class Networks:
-    """A `flip.kernel.interface.AddressObserver` that owns `watch`, `verdicts` and `gossip`.
+    """A `flip.kernel.interface.AddressObserver` that owns the other parts of this package.
 
     The first `evaluate` starts it. It must observe the kernel before `LinkMonitor` does.
 
@@ -76,11 +79,11 @@ class Networks:
             events=events,
             changed=changed,
         )
+        self.address = GossipAddress(clock, self._kernel, self._view, self.switch)
         self._timers = Timers(clock)
         self._loop = repeating(clock, self._step, "testing the links of VIPs")
         self._has_started = False
         self._config = self._view.current.config  # as of the last `evaluate`
-        self._gossip_address: Address | None = None  # kept while its interface is down
         self._down: set[str] = set()  # the watched links without a carrier
         self._links: dict[str, VipLink] = {}  # the result of `watched_links`
         self._links_for: tuple[AddressView, str] | None = None  # its arguments
@@ -91,8 +94,7 @@ class Networks:
         if self._timers.stopped:
             return
         config = self._view.current.config
-        places = [*self._kernel.places(config.me.ip), *self._kernel.places(config.bind or "")]
-        self._gossip_address = next(iter(places), self._gossip_address)
+        self.address.locate()
         links = self._kernel.links()
         # A missing interface keeps its findings until it is back.
         watched = {
@@ -110,6 +112,7 @@ class Networks:
         for name in sorted(were_down - self._down):
             self.watch.carrier_returned(name)
         self._update_second_path()
+        self.address.keep(is_needed=self.gossip.has_second_path)
         length = step_length(config)
         if not watched or length != self._loop.interval:
             self._loop.stop()
@@ -117,14 +120,14 @@ class Networks:
             self._loop.start(length, now=False)
 
     def switch(self) -> None:
-        """Forget the systems that a new configuration has removed."""
+        """Evaluate again if this has started, as for a new configuration."""
         if self._has_started:
             self.evaluate()
 
     def _configured_links(self) -> dict[str, VipLink]:
-        if self._gossip_address is None:  # the network of gossip is unknown, as behind NAT
+        if self.address.place is None:  # the network of gossip is unknown, as behind NAT
             return {}
-        arguments = self._view.detected, self._gossip_address.interface
+        arguments = self._view.detected, self.address.place.interface
         if arguments != self._links_for:
             self._links_for = arguments
             self._links = watched_links(*arguments)
@@ -132,7 +135,7 @@ class Networks:
 
     def _update_second_path(self) -> None:
         """Offer each other link with an own address. IPv6 is not accepted on a different link."""
-        gossip = self._gossip_address
+        gossip = self.address.place
         if gossip is None or gossip.version == 6:
             self.gossip.use("", "", ())
             return
@@ -156,6 +159,22 @@ class Networks:
         has_failed = is_silent and self._clock.seconds() - test.reached_at > SILENCE
         return state._replace(works=False) if has_failed or not test.is_up else state
 
+    def cuts(self, system: System) -> list[str]:
+        """Return why this host would be cut off from the clients of a future system.
+
+        :param system: has its detected interfaces.
+        """
+        is_watched = is_probed(system) and not system.cloud
+        names = sorted(interfaces(system) & self.watch.tests.keys()) if is_watched else ()
+        tests = (self.watch.tests[name] for name in names if not is_unwatched(system, name))
+        return [test.cut for test in tests if test.cut]
+
+    def overheard(self, interface: str, ip: str, claimed: bool) -> None:
+        """Handle a neighbour's claim or request; see `flip.kernel.interface.Kernel.overhear`."""
+        test = self.watch.tests.get(interface)
+        if not claimed and test is not None and test.vips.has_virtual_mac:
+            self.address.requested(interface, ip)
+
     def _step(self) -> None:
         self.watch.step()
         self.gossip.step()
@@ -165,6 +184,7 @@ class Networks:
         self._timers.stop()
         self._loop.stop()
         self.watch.stop()
+        self.address.stop()
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
         """Follow the host's own addresses."""

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from typing import Any
 
 from flip.addresses.diagnosis.links import interfaces, is_unwatched
 from flip.addresses.vips.view import AddressView
@@ -21,6 +22,7 @@ class VipLink:
 
     places: dict[str, int] = field(default_factory=dict)
     versions: set[int] = field(default_factory=set)
+    has_virtual_mac: bool = False
 
 
 def watched_links(view: AddressView, gossip: str) -> dict[str, VipLink]:
@@ -38,20 +40,22 @@ def watched_links(view: AddressView, gossip: str) -> dict[str, VipLink]:
         return {}
     links: dict[str, VipLink] = {}
     for system in systems:
-        for place, interface, member in _vips(system):
+        for place, config, member in _vips(system):
+            interface = config["interface"]
             if not is_unwatched(system, interface):
                 link = links.get(interface) or links.setdefault(interface, VipLink())
                 link.places.setdefault(system.name, place)
                 link.versions.add(6 if ":" in member else 4)
+                link.has_virtual_mac |= bool(config.get("virtual_mac"))
     return links
 
 
-def _vips(system: System) -> Iterator[tuple[int, str, str]]:
-    """Yield each VIP whose interface is known, after the index of its data point and that."""
+def _vips(system: System) -> Iterator[tuple[int, Mapping[str, Any], str]]:
+    """Yield each VIP whose interface is known, after its data point's index and config."""
     for place, datum in enumerate(system.data):
         special = system.special.get(datum)
         config = system.config if special is None else special.config
         if "interface" in config:
             members = (datum,) if special is None else special.members
             for member in members:
-                yield place, config["interface"], member
+                yield place, config, member

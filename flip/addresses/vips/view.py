@@ -99,6 +99,12 @@ def has_virtual_mac(vip: ConfiguredVip) -> bool:
     return bool(system.points[datum].config.get("virtual_mac"))
 
 
+def uses_virtual_mac(system: System) -> bool:
+    """Return whether any VIP of a system may have a virtual MAC."""
+    configs = (system.config, *(point.config for point in system.special.values()))
+    return any(config.get("virtual_mac") for config in configs)
+
+
 def data_of(system: System) -> Iterator[tuple[str, ConfiguredVip]]:
     """Yield each IP of a system, with where it is configured; nothing for a replicated system.
 

@@ -93,6 +93,7 @@ class HostFindings(NamedTuple):
 
     :ivar faults_before: the faults of interfaces under the active configuration.
     :ivar faults: those under the new one.
+    :ivar detected: the node's new systems by name, with their detected interfaces.
     :ivar outdated: by system, the data points that the node releases because their settings change.
     :ivar links: the problem of each interface, or None if it has none; None without a link check.
     :ivar subnets: the attached subnets that contain the node's address, if a system has routes.
@@ -106,6 +107,7 @@ class HostFindings(NamedTuple):
 
     faults_before: Sequence[InterfaceFault]
     faults: Sequence[InterfaceFault]
+    detected: Mapping[str, System]
     outdated: dict[str, tuple[str, ...]]
     links: Mapping[str, str | None] | None
     address_error: str | None
@@ -183,6 +185,7 @@ def _inspect(host: HostAccess, before: Config, after: Config) -> HostFindings:
     return HostFindings(
         faults_before=interface_faults(host, before, before, detected_before),  # with no change
         faults=interface_faults(host, before, after, detected_after),
+        detected=new,
         outdated=released,
         links=host.interfaces() if checks_links else None,
         address_error=host.address_error() if uses_provider else None,
@@ -270,6 +273,9 @@ class _Exclusions:
         for fault in self._findings.faults:
             if fault.system == system.name and fault.excludes:
                 yield _Excluded(ExclusionCause.LINK, fault.reason)
+        if (addresses := self._parts.addresses) is not None:
+            for reason in addresses.networks.cuts(self._findings.detected.get(system.name, system)):
+                yield _Excluded(ExclusionCause.LINK, reason)
 
     def _for_checks(self, system: System) -> Iterator[_Excluded]:
         name = system.name

@@ -13,8 +13,9 @@ FOUR, SIX = "10.77.0.101", "fd77::101"
 class TwoNetworkLan(TwoLinkLan):
     """Each host has its own addresses on both links, and the client is its gateway."""
 
-    def __init__(self, vip):
+    def __init__(self, vip, **config):
         super().__init__((vip,))
+        self.system["config"].update(config)
 
     def prepare(self):
         self.add_gossip_link()
@@ -35,14 +36,14 @@ class TwoNetworkLan(TwoLinkLan):
 
 
 class TwoNetworkTests(AddressTestCase):
-    def start(self, vip):
-        cluster = TwoNetworkLan(vip)
+    def start(self, vip, **config):
+        cluster = TwoNetworkLan(vip, **config)
         cluster.__enter__()
         self.addCleanup(cluster.close)
         cluster.await_owner(OLD)
         return cluster
 
-    def cut_and_mend(self, cluster):
+    def cut_and_repair(self, cluster):
         cluster.set_master(cluster.hosts[OLD].port, None)
         cluster.await_owner(NEW)
         cluster.set_master(cluster.hosts[OLD].port, "lan")
@@ -51,7 +52,7 @@ class TwoNetworkTests(AddressTestCase):
 
     @first_tier
     def test_ipv6_vip_leaves_an_owner_that_is_cut_off(self):
-        self.cut_and_mend(self.start(SIX))
+        self.cut_and_repair(self.start(SIX))
 
     @first_tier
     def test_gossip_takes_the_lan_of_the_vip_on_which_a_cut_is_noticed(self):
@@ -66,4 +67,34 @@ class TwoNetworkTests(AddressTestCase):
         assert_that(cluster.addresses(NEW), equal_to(set()))
         for port in ports[:2]:
             cluster.set_master(port, "lan2")
-        self.cut_and_mend(cluster)
+        self.cut_and_repair(cluster)
+
+    def await_second_path(self, cluster):
+        for id in cluster.hosts:
+            cluster.wait(lambda id=id: "network-failed" in (cluster.alarms(id) or ()), 20, id)
+            assert_that(cluster.status(id), has_entries(in_touch=True))
+        assert_that(cluster.addresses(NEW), equal_to(set()))
+
+    def test_addresses_that_vanish_with_the_carrier_are_kept(self):
+        cluster = self.start(FOUR)
+        switch = "ip", "-n", cluster.lan.switch, "link", "set"
+        for host in cluster.hosts.values():
+            cluster.client.run(*switch, f"g{host.port}", "down")
+            cluster.wait(lambda host=host: "NO-CARRIER" in host.run("ip", "link").stdout, 5, "loss")
+            host.run("ip", "address", "flush", "dev", "eth1")  # as systemd-networkd does
+        self.await_second_path(cluster)
+        for id, host in cluster.hosts.items():
+            cluster.client.run(*switch, f"g{host.port}", "up")
+            host.run("ip", "address", "add", f"{cluster.servers[id]['ip']}/24", "dev", "eth1")
+        listing = "ip", "address", "show", "dev", "lo"
+        cluster.wait(lambda: "10.79." not in cluster.hosts[OLD].run(*listing).stdout, 5, "removal")
+        self.assert_no_traceback(cluster)
+
+    def test_second_path_works_beside_a_virtual_mac(self):
+        cluster = self.start(FOUR, virtual_mac="02:00:00:00:01:33")
+        for host in cluster.hosts.values():
+            host.run("sysctl", "-w", "net.ipv4.conf.eth0.arp_ignore=1")  # as after a turn as owner
+            host.run("ip", "neighbour", "flush", "dev", "eth0")
+        for host in cluster.hosts.values():
+            cluster.set_master(f"g{host.port}", None)
+        self.await_second_path(cluster)

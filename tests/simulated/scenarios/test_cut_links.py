@@ -9,6 +9,7 @@ from hamcrest import (
     greater_than_or_equal_to,
     has_entry,
     has_key,
+    has_length,
     less_than,
     not_,
     string_contains_in_order,
@@ -23,6 +24,8 @@ from flip.errors import AddressError
 from flip.kernel.arp_ndp.budget import LIMIT, ProbeBudget
 from flip.kernel.interface import Neighbour
 from flip.simulation import kernel
+from flip.simulation import kernel
+from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.lans import CLUSTER
 from tests.simulated.scenarios.two_networks_case import (
     GATEWAY,
@@ -38,6 +41,8 @@ from tests.support.marks import first_tier
 
 FAILOVER = 1.8  # seconds
 ANNOUNCING = 6  # seconds after which the announcements and first probes leave room in the budget
+
+GUEST = "192.168.0.7"
 
 
 @first_tier
@@ -114,6 +119,47 @@ class FailoverTests(TwoNetworksCase):
             self.set_ports(LINK, "n1")
             self.await_owner("n2", FAILOVER + 0.3)
             assert_that(self.moves, equal_to([("n0", "ip", "releases"), ("n2", "ip", "acquires")]))
+
+    def add_guest(self):
+        """Give n0 a neighbour that no other host reaches, and that needs no switch."""
+        replies = kernel.replies
+
+        def with_guest(asker, address):
+            if (asker.id, address.ip) == ("n0", GUEST):
+                yield 0.001, "02:00:00:00:00:07"
+            yield from replies(asker, address)
+
+        self.patch(kernel, "replies", with_guest)
+        self.patch(SimulatedKernel, "neighbours_on", lambda *arguments: succeed([GUEST]))
+
+    def test_guest_behind_the_same_port_does_not_hide_the_cut(self):
+        self.add_guest()
+        for description in (described(), described(2, WITNESS)):
+            self.begin(description)
+            self.cut_owner()
+            self.moves.clear()
+            self.assert_still(7)
+
+    def test_bystander_counts_if_the_peers_reach_nothing_better(self):
+        self.add_guest()
+        self.begin(described(2, WITNESS), gateways=False)
+        self.set_ports(LINK, "n1")
+        self.assert_still(2.5)
+        test = self.world["n0"].running_node.parts.addresses.networks.watch.tests[LINK]
+        assert_that((test.evidence.first.ip, test.evidence.misses), equal_to((GUEST, 0)))
+
+    def test_preview_knows_of_the_cut(self):
+        world = self.prepare()
+        world.agree(described())
+        self.start()
+        self.cut_owner()
+        exempt = described(config={"unwatched_links": [LINK]})
+        for file, moves in ((described(delay=100), 0), (exempt, 1)):
+            answers = []
+            commands = world["n1"].running_node.parts.config_commands
+            commands.apply({"file": file, "dry": True}).addBoth(answers.append)
+            world.run_until(answers.__len__, 10)
+            assert_that(answers[0]["moves"], has_length(moves))
 
     def test_peers_are_enough_as_neighbours(self):
         self.begin(gateways=False)
@@ -424,6 +470,19 @@ class BudgetTests(TwoNetworksCase):
         host.ask_neighbour = ask_unless_jammed
         self.set_ports(other, "n0")
         self.await_owner("n1", 4, other)
+
+    def test_gateway_answers_at_most_three_nodes_at_rest(self):
+        self.begin(described(5))
+        asked = []
+        ask = SimulatedKernel.ask_neighbour
+
+        def recorded(asker, neighbour, source):
+            asked.append(neighbour.ip)
+            ask(asker, neighbour, source)
+
+        self.patch(SimulatedKernel, "ask_neighbour", recorded)
+        self.world.run(1)
+        assert_that((asked.count(GATEWAY), len(asked)), equal_to((12, 20)))
 
     def test_search_leaves_room_for_an_announcement(self):
         world = self.begin()
