@@ -70,7 +70,7 @@ class TwoNetworkTests(AddressTestCase):
         self.cut_and_repair(cluster)
 
     def await_second_path(self, cluster):
-        for id in cluster.hosts:
+        for id in (OLD, NEW):  # the arbiter has no VIP's link
             cluster.wait(lambda id=id: "network-failed" in (cluster.alarms(id) or ()), 20, id)
             assert_that(cluster.status(id), has_entries(in_touch=True))
         assert_that(cluster.addresses(NEW), equal_to(set()))
