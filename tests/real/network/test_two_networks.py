@@ -75,6 +75,7 @@ class TwoNetworkTests(AddressTestCase):
             assert_that(cluster.status(id), has_entries(in_touch=True))
         assert_that(cluster.addresses(NEW), equal_to(set()))
 
+    @first_tier
     def test_addresses_that_vanish_with_the_carrier_are_kept(self):
         cluster = self.start(FOUR)
         switch = "ip", "-n", cluster.lan.switch, "link", "set"
@@ -90,6 +91,7 @@ class TwoNetworkTests(AddressTestCase):
         cluster.wait(lambda: "10.79." not in cluster.hosts[OLD].run(*listing).stdout, 5, "removal")
         self.assert_no_traceback(cluster)
 
+    @first_tier
     def test_second_path_works_beside_a_virtual_mac(self):
         cluster = self.start(FOUR, virtual_mac="02:00:00:00:01:33")
         for host in cluster.hosts.values():

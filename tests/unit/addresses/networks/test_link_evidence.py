@@ -46,6 +46,15 @@ class LinkEvidenceTests(SynchronousTestCase):
             self.evidence.missed()
             assert_that(self.evidence.proof, none(), str(reporters))
 
+    def test_reply_of_a_bystander_leaves_the_peers_time_to_report(self):
+        self.evidence.missed()
+        stranger = Neighbour("eth0", STRANGER)
+        assert_that(not self.evidence.accept([stranger], is_cut=False))
+        for _ in range(TRIES - 1):
+            assert_that(self.evidence.fallback, none())
+            self.evidence.missed()
+        assert_that(self.evidence.fallback, equal_to(stranger))
+
     def test_late_report_is_ignored(self):
         self.search(None, None)
         self.evidence.sighted("b", GATEWAY, self.evidence.round - 1)
