@@ -33,6 +33,7 @@ from flip.addresses.neighbours.announcer import Announcer, Reminders
 from flip.addresses.neighbours.conflicts import ConditionLog, ConflictDetector
 from flip.addresses.neighbours.gate import AnnouncementGate
 from flip.addresses.neighbours.mac_conflicts import MacConflicts
+from flip.addresses.neighbours.point_adapters import AnnouncedPoints, ReconcilerPoints
 from flip.addresses.neighbours.unmanaged import UnmanagedAddressCheck
 from flip.addresses.neighbours.virtual_macs import VirtualMacRefresh
 from flip.addresses.networks.gossip_network import Partners
@@ -44,7 +45,6 @@ from flip.addresses.peers.duplicates import DuplicateWatch
 from flip.addresses.peers.owner_proofs import OwnerProofs
 from flip.addresses.peers.peer_probes import PeerProbes
 from flip.addresses.peers.yielding import Yielding
-from flip.addresses.point_adapters import AnnouncedPoints, ReconcilerPoints
 from flip.addresses.vips.detection import DetectionReport
 from flip.addresses.vips.managed import ManagedPoint
 from flip.addresses.vips.view import ViewHolder, uses_virtual_mac

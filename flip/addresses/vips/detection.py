@@ -61,9 +61,12 @@ class DetectedInterfaces(NamedTuple):
 
 def without_interface(system: System) -> Iterator[str]:
     """Yield the data points whose interface each host has to detect."""
-    if system.provider is not None and "interface" not in system.config:
-        named = {datum for datum, point in system.special.items() if "interface" in point.config}
-        yield from (datum for datum in system.data if datum not in named)
+    if system.provider is None:
+        return
+    named = {datum for datum, point in system.special.items() if "interface" in point.config}
+    # Only `with_interfaces` can give a system an interface that one of its groups lacks.
+    candidates = system.special if "interface" in system.config else system.data
+    yield from (datum for datum in candidates if datum not in named)
 
 
 def vips_of(systems: Iterable[System]) -> frozenset[str]:

@@ -24,7 +24,6 @@ from flip.errors import AddressError
 from flip.kernel.arp_ndp.budget import LIMIT, ProbeBudget
 from flip.kernel.interface import Neighbour
 from flip.simulation import kernel
-from flip.simulation import kernel
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.lans import CLUSTER
 from tests.simulated.scenarios.two_networks_case import (

@@ -16,7 +16,7 @@ from hamcrest import (
     same_instance,
 )
 
-from flip.addresses.vips.detection import GRACE, RECHECK
+from flip.addresses.vips.detection import GRACE, RECHECK, with_interfaces, without_interface
 from flip.base.alarms import AlarmCode
 from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
@@ -92,6 +92,13 @@ class DetectionTests(AddressesCase):
             self.host.detector.switch({"ip": system})
             detected = self.host.detector.systems["ip"].points["web"]
             assert_that(detected.config, has_entry("interface", interface))
+
+    def test_undetected_group_beside_detected_vips_still_lacks_its_interface(self):
+        self.start(HOST)
+        special = {"web": Point("web", (FAR,), None, {})}
+        system = replace(self.host.systems["ip"], data=(ONE, "web"), special=special)
+        detected = with_interfaces(system, {ONE: "eth0"})
+        assert_that([*without_interface(detected)], equal_to(["web"]))
 
     def test_switch_detects_again_if_the_subnets_have_just_changed(self):
         self.start(HOST)
