@@ -109,6 +109,7 @@ class GossipNetwork:
         self._changed = changed
         self._interface: str | None = None  # of the cluster's network; None until `use`
         self._tested_at: dict[str, float] = {}  # by peer
+        self._tests_due = -math.inf  # no test can be overdue by much before that
         self._alone_since: dict[str, float] = {}  # since when others work, but not that peer
         self._exclusion: str | None = None
 
@@ -132,9 +133,20 @@ class GossipNetwork:
         """Send a test if one is due, and judge the cluster's network."""
         if not self._path.detours:
             return
-        peers = running(self._roster, self._roster.others)
-        self._test_next(peers)
-        self._judge(peers)
+        if self._clock.seconds() >= self._tests_due:
+            self._test_next(running(self._roster, self._roster.others))
+        if self._has_doubts():
+            self._judge(running(self._roster, self._roster.others))
+
+    def _has_doubts(self) -> bool:
+        """Return whether there may be anything to judge; this is the cost of an idle step."""
+        if self._alone_since or self.stranded_peers or self._path.lost or self._exclusion:
+            return True
+        for peer in self._roster.others:
+            record = self._roster[peer].record
+            if self._path.peers[peer].detoured_since < math.inf or (record and record.impairments):
+                return True
+        return False
 
     def member_changed(self, change: Change) -> None:
         """Keep a starting node that a peer names from taking anything back before the next step.
@@ -214,6 +226,7 @@ class GossipNetwork:
                 self._tested_at[peer] = now
                 self._protocol.test_second_path(peer)
                 return
+        self._tests_due = now + TEST_RETRY / 2
 
     def _has_failed(self, peer: str) -> bool:
         attempts = max(TEST_ATTEMPTS, len(self._path.detours))

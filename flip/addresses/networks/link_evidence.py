@@ -104,8 +104,9 @@ class NeighbourEvidence:
     def accept(self, replies: Sequence[Neighbour], *, is_cut: bool) -> bool:
         """Return whether some replies show at once that the link works; else set them aside."""
         first = None if self.first is None else self.first.ip
-        if any(reply.ip in (first, *self._preferred) for reply in replies):
-            return True
+        for reply in replies:
+            if reply.ip == first or reply.ip in self._preferred:
+                return True
         if is_cut:  # `first` is the neighbour of the proof
             return False
         self._bystander = replies[0]
@@ -124,6 +125,8 @@ class NeighbourEvidence:
         self.misses = 0
         self._replies += 1
         self.reached()
+        if replies == [self.first]:  # the usual case
+            return
         by_ip = {reply.ip: reply for reply in replies}
         ranked = (by_ip[ip] for ip in self._ranking if ip in by_ip)
         self.first = next(ranked, None) or self.first or next(iter(replies), None)

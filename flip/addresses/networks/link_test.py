@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 from random import Random
 from typing import NamedTuple
 
@@ -83,7 +84,7 @@ class LinkTest:
         self.vips = vips
         self._resumed = resumed
         self.evidence = NeighbourEvidence(interface)
-        self.own: list[Address] = []
+        self.own: tuple[Address, ...] = ()
         self.cut: str | None = None
         self.awaited_until: float | None = None
         self.can_send = True
@@ -103,6 +104,11 @@ class LinkTest:
     def is_awaited(self) -> bool:
         """Whether this node waits for the first reply."""
         return self.awaited_until is not None
+
+    @property
+    def is_at_rest(self) -> bool:
+        """Whether the last turn has had a reply, so that nothing needs a verdict."""
+        return self.evidence.stage is LinkStage.ANSWERING and not (self.cut or self.awaited_until)
 
     def restart(self) -> Deferred[None]:
         """Begin a search, because the link is new or has regained its carrier; fire once ready."""
@@ -124,10 +130,8 @@ class LinkTest:
 
     def _ask(self, neighbour: Neighbour) -> bool:
         """Send a request; return whether that has succeeded."""
-        own = (address.ip for address in self.own if address.version == _version(neighbour.ip))
-        source = source_for([neighbour.ip], self.own) or next(own, None)
         try:
-            self._kernel.ask_neighbour(neighbour, source)
+            self._kernel.ask_neighbour(neighbour, _source(neighbour.ip, self.own))
         except AddressError as error:
             _log.debug("cannot test {interface}: {error}", interface=self.interface, error=error)
             return False
@@ -255,6 +259,13 @@ class LinkTest:
             self.evidence.rank(usable([*gateways, *peers[:PEERS]]), others)
         else:
             self.evidence.rank(usable([*peers[:1], *gateways, *peers[1:PEERS]]), others)
+
+
+@lru_cache(maxsize=256)
+def _source(ip: str, own: tuple[Address, ...]) -> str | None:
+    """Return the own address from which to ask for an IP, if there is any of its version."""
+    alike = (address.ip for address in own if address.version == _version(ip))
+    return source_for([ip], own) or next(alike, None)
 
 
 def _version(ip: str) -> int:

@@ -72,6 +72,8 @@ class LinkVerdicts:
         exclusions: dict[Exclusion, str] = {}
         silent: list[SilentLink] = []
         for test in tests:
+            if test.is_at_rest:
+                continue
             exclusions.update(self._exclusions_for(test, now))
             silent += self._findings(test, now)
         if silent != self.silent:

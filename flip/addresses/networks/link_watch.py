@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, Sequence
-from itertools import groupby
 from typing import NamedTuple
 
 from flip.addresses.networks.link_evidence import ROUND_TURNS, SEARCH_TURNS, LinkStage
@@ -86,7 +85,7 @@ class LinkWatch:
         for name, vips in links.items():
             test = self.tests[name]
             test.vips = vips
-            test.own = own_addresses(self._kernel, self._view, name)
+            test.own = tuple(own_addresses(self._kernel, self._view, name))
         by_port: dict[str, list[LinkTest]] = {}
         for name, test in self.tests.items():
             by_port.setdefault(port_of(name, self._kernel.links()), []).append(test)
@@ -179,6 +178,8 @@ class LinkWatch:
     def _next_of(self, tests: Sequence[LinkTest]) -> LinkTest | None:
         """Return the link of a port whose turn it is, if any."""
         usable = [test for test in tests if test.is_up]
+        if len(usable) == 1 and usable[0].is_at_rest:  # the usual case
+            return usable[0] if self._clock.seconds() >= self._resting_until else None
         # A search that can send nothing never ends, and so must not keep the others waiting.
         searched = [
             test for test in usable if test.evidence.stage is LinkStage.SEARCHING and test.can_send
@@ -203,10 +204,12 @@ class LinkWatch:
             self._timers.start(POLL, self._poll)
 
     def _collect(self) -> None:
-        replies = sorted(self._kernel.neighbour_replies())
-        for interface, on_link in groupby(replies, key=lambda reply: reply.interface):
+        by_link: dict[str, list[Neighbour]] = {}
+        for reply in self._kernel.neighbour_replies():
+            by_link.setdefault(reply.interface, []).append(reply)
+        for interface, replies in by_link.items():
             if interface in self.tests:
-                self.tests[interface].answered(list(on_link))
+                self.tests[interface].answered(replies)
 
     def _conclude(self) -> None:
         now = self._clock.seconds()

@@ -37,13 +37,15 @@ class ProbeBudget:
     def room(self, interface: str) -> int:
         """Return how many more frames the physical port of an interface may send now."""
         oldest = self._seconds() - WINDOW
-        self._sent = {name: times for name, times in self._sent.items() if times[-1] > oldest}
-        sharing = [
-            times
-            for name, times in self._sent.items()
-            if name == interface or port_of(name, self._links) == port_of(interface, self._links)
-        ]
-        return max(0, LIMIT - sum(time > oldest for times in sharing for time in times))
+        room = LIMIT
+        for name, times in list(self._sent.items()):
+            while times and times[0] <= oldest:
+                times.popleft()
+            if not times:
+                del self._sent[name]
+            elif name == interface or port_of(name, self._links) == port_of(interface, self._links):
+                room -= len(times)
+        return max(0, room)
 
 
 def port_of(interface: str, links: Mapping[str, Link]) -> str:

@@ -15,6 +15,7 @@ import socket
 import struct
 from collections import deque
 from collections.abc import Callable, Collection, Mapping
+from functools import lru_cache
 from itertools import pairwise
 from typing import Any
 
@@ -63,6 +64,7 @@ def question(address: Address, mac: bytes, source: str | None = None) -> Frame:
     return address.interface, frames.solicitation_to(mac, tokens.derived_link_local(mac), target)
 
 
+@lru_cache(maxsize=256)  # the link watch repeats its requests
 def unicast_question(neighbour: Neighbour, mac: bytes, source: str | None) -> Frame:
     """Return a request that only a neighbour with a known MAC receives; IPv6 needs a `source`."""
     target = pack(neighbour.ip)
