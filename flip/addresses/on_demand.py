@@ -182,7 +182,11 @@ class OnDemandAddresses(Part):
                 subnets=subnets, other_subnets=others
             ),
             create_draining=partial(self._draining, host.kernel),
-            partners=Partners(membership.quorum_tracker.is_cut, self._witness_replies),
+            partners=Partners(
+                membership.quorum_tracker.is_cut,
+                self._witness_replies,
+                membership.detector.rounds_began,
+            ),
             impaired=self._impaired,
         )
         self.service.networks.is_restart = self._ticket.keeps

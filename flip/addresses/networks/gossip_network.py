@@ -35,6 +35,7 @@ from flip.reconciler.candidacy.eligibility import Eligibility
 
 TEST_INTERVAL = 60.0  # seconds between two tests of the second path to a peer
 TEST_RETRY = 2.0  # seconds until an unanswered test is repeated
+NEW_PEER_DELAY = 1.0  # the most seconds until the first test
 TEST_ATTEMPTS = 3  # unanswered tests after which the path does not work, at least one per link
 
 
@@ -43,10 +44,12 @@ class Partners(NamedTuple):
 
     :ivar is_cut: returns whether a peer's last probe got no direct answer.
     :ivar witnesses: returns the send time of the newest ping that each witness has answered.
+    :ivar rounds_began: returns the time from which the rounds of probes count, if they run.
     """
 
     is_cut: Callable[[str], bool] = lambda peer: False
     witnesses: Callable[[], Mapping[str, float]] = dict
+    rounds_began: Callable[[], float | None] = lambda: None
 
 
 class PathState(NamedTuple):
@@ -109,7 +112,7 @@ class GossipNetwork:
         self._changed = changed
         self._interface: str | None = None  # of the cluster's network; None until `use`
         self._tested_at: dict[str, float] = {}  # by peer
-        self._tests_due = -math.inf  # no test can be overdue by much before that
+        self._tests_due = -math.inf  # when to look for a due test again
         self._alone_since: dict[str, float] = {}  # since when others work, but not that peer
         self._exclusion: str | None = None
 
@@ -215,18 +218,20 @@ class GossipNetwork:
     def _test_next(self, peers: Sequence[str]) -> None:
         """Test the second path to the first peer that is due, on the next link after a failure."""
         now = self._clock.seconds()
+        dues = [now + NEW_PEER_DELAY]
         for peer in peers:
             paths = self._path.peers[peer]
             is_retry = paths.failed_tests and not self._has_failed(peer)
             pause = TEST_RETRY if is_retry else TEST_INTERVAL
-            if now - self._tested_at.get(peer, -math.inf) >= pause:
+            dues.append(self._tested_at.get(peer, -math.inf) + pause)
+            if now >= dues[-1]:
                 if paths.failed_tests and not self._path.needs_copy(peer):
                     paths.place += 1
                 paths.failed_tests += 1  # until the answer arrives
                 self._tested_at[peer] = now
                 self._protocol.test_second_path(peer)
                 return
-        self._tests_due = now + TEST_RETRY / 2
+        self._tests_due = min(dues)
 
     def _has_failed(self, peer: str) -> bool:
         attempts = max(TEST_ATTEMPTS, len(self._path.detours))

@@ -108,7 +108,7 @@ class LinkTest:
     @property
     def is_at_rest(self) -> bool:
         """Whether the last turn has had a reply, so that nothing needs a verdict."""
-        return self.evidence.stage is LinkStage.ANSWERING and not (self.cut or self.awaited_until)
+        return self.evidence.stage is LinkStage.ANSWERING and not (self.cut or self.is_awaited)
 
     def restart(self) -> Deferred[None]:
         """Begin a search, because the link is new or has regained its carrier; fire once ready."""

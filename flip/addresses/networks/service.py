@@ -56,6 +56,7 @@ class Networks:
     ) -> None:
         clock, self._kernel, _, self._view, roster, _ = surroundings
         self._clock = clock
+        self._rounds_began = partners.rounds_began
         self.is_restart = False
         self.verdicts = LinkVerdicts(
             clock,
@@ -176,6 +177,12 @@ class Networks:
             self.address.requested(interface, ip)
 
     def _step(self) -> None:
+        began = self._rounds_began()
+        is_out_of_phase = began is not None and began != self._loop.starttime
+        if is_out_of_phase and all(test.is_at_rest for test in self.watch.tests.values()):
+            # A wake-up costs more than the step itself, so share those of the failure detector.
+            self._loop.starttime = began
+            return  # or the next turn would be too short for its reply
         self.watch.step()
         self.gossip.step()
 

@@ -227,6 +227,10 @@ class Detector:
             return 0
         return self._passive.pinged(id, response, rounds.interval, self._timeout)
 
+    def rounds_began(self) -> float | None:
+        """Return `RoundTimer.began`, for timers that want to share its wake-ups."""
+        return self._rounds.began
+
     def monitors(self, id: str) -> bool:
         """Return whether a peer's pings arrive on time, and replace this node's probes of it."""
         return id == self._passive.peer

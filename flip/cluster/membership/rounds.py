@@ -192,6 +192,11 @@ class RoundTimer:
         """True between `start` and `stop`."""
         return self._loop.running
 
+    @property
+    def began(self) -> float | None:
+        """The time from which the intervals count; None before `start`."""
+        return self._loop.starttime
+
     def start(self) -> None:
         """Begin the first round after one interval."""
         self._loop.start(self.interval, now=False)
