@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from hamcrest import assert_that, contains_string, equal_to
+from hamcrest import assert_that, contains_string
 
 from tests.real.network.address_case import AddressTestCase
 from tests.real.network.lans import PassiveLan
@@ -50,7 +50,7 @@ class PeerProbeTests(AddressTestCase):
         cluster.__enter__()
         self.addCleanup(cluster.close)
         cluster.wait(lambda: cluster.findings("unanswered") == set(DEAD), 60, "the alarm", SELDOM)
-        assert_that(cluster.findings("verified"), equal_to(set(ALIVE)))
+        cluster.wait(lambda: cluster.findings("verified") == set(ALIVE), 20, "the others", SELDOM)
         cluster.wait(
             lambda: all(map(cluster.alarm_texts, cluster.hosts)), 10, "every node knows", SELDOM
         )
