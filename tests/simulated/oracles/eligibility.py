@@ -38,6 +38,7 @@ from tests.simulated.oracles.true_health import (
     unimpaired,
 )
 
+PUBLISHING = 0.01  # seconds from the end of an exclusion until the next pass publishes that
 DRAIN_INTERVAL = 0.25  # seconds between checks of the drains, and of the pauses
 CHANCES = 3  # handovers allowed to a node that cannot hold the data point
 
@@ -128,7 +129,7 @@ class FailureDetected(Invariant):
                 after = bound / clock_rate + queueing
                 self.world.schedule(after, partial(self._verify, machine, name, change))
 
-    def _verify(self, machine: Machine, name: str, change: int) -> bool:
+    def _verify(self, machine: Machine, name: str, change: int, *, is_repeat: bool = False) -> bool:
         """Compare the advertised health with the true one, unless a later change has occurred."""
         if self._changes[machine.id] == change and machine.running and not machine.leaving:
             bound = self._bounds[machine.id][name]
@@ -144,6 +145,10 @@ class FailureDetected(Invariant):
                 state = machine.beliefs.state_without_cloud(name)
             elif (rest := machine.beliefs.state_without_link_watch(name)) is not None:
                 state = rest  # `CutsJudged` checks the link watch
+            elif not is_repeat and _has_unpublished_recovery(machine, name):
+                again = partial(self._verify, machine, name, change, is_repeat=True)
+                self.world.schedule(PUBLISHING, again)
+                return False
             if best.unhealthy and state < EligibilityState.UNFIT:
                 raise self.violated(
                     f"{machine.id} is unhealthy for {name} but reports {state.name}"
@@ -155,6 +160,13 @@ class FailureDetected(Invariant):
             if problem := misjudged_penalty(machine, name) or misjudged_role(machine, name):
                 raise self.violated(problem)
         return False
+
+
+def _has_unpublished_recovery(machine: Machine, name: str) -> bool:
+    """Return whether a node still advertises a link's failure that has ended."""
+    eligibility = machine.running_node.parts.reconciler.eligibility
+    is_advertised = exclusion_cause(machine.beliefs.record, name) is ExclusionCause.LINK
+    return is_advertised and not eligibility.has(ExclusionCause.LINK, name)
 
 
 class PauseHonoured(Invariant):

@@ -90,6 +90,10 @@ class ServiceOrder(Invariant):
             guarded = system is not None and system.exclusive
             daemon_cannot_renew = not machine.running or machine.beliefs.lease_expired(point)
             is_orphan = (machine.id, machine.processes.guard_lock_holder) in self._orphans
+            if is_orphan:  # its daemon may have had a different configuration than the present one
+                periods = self.truth.configs.periods(machine)
+                systems = (period.config.systems.get(call.system) for period in periods)
+                guarded = any(former and former.exclusive for former in systems)
             if guarded and (daemon_cannot_renew or is_orphan):
                 self._abandoned.add((machine.id, point))
             else:
